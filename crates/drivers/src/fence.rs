@@ -16,7 +16,7 @@ mod worker;
 
 pub use error::FenceError;
 
-use crate::reports::{FindingOrigin, TaskReport};
+use crate::reports::TaskReport;
 use crate::requests::HeartRequest;
 use crate::task::{Locked, Task};
 use driver::FenceDriver;
@@ -24,6 +24,7 @@ use health::DeviceHealth;
 use std::collections::BTreeMap;
 use std::path::Path;
 use systole_config::Configuration;
+use systole_observer::findings::FindingOrigin;
 use systole_protocol::{FenceDeviceStatus, Finding, FindingKind};
 use systole_types::readiness::SafeguardCheck;
 use systole_types::{Input, NetworkResponse, NodeName};

@@ -1,6 +1,8 @@
 //! The messages from background tasks to the main loop of the hands process.
 
 use std::time::Duration;
+use systole_observer::ObserverEvent;
+use systole_observer::findings::{FindingOrigin, FindingSource};
 use systole_observer::incidents::ServiceInterruption;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
@@ -44,8 +46,8 @@ pub enum TaskReport {
     /// All lasting problems that one source has now. The main loop logs and notifies the new ones, and
     /// resolves those that are no longer listed. A source without a result sends nothing.
     Findings(FindingOrigin, Vec<Finding>),
-    /// Each readiness check of this part has a result. Any findings were sent before.
-    Checked(CheckedPart),
+    /// Something that the observer has concluded.
+    Observed(ObserverEvent),
     /// Replaces the list of problems that one monitor reports. The monitor does its own logging.
     Listed(FindingSource, Vec<FindingDetail>),
 }
@@ -80,39 +82,4 @@ impl TaskReport {
         });
         TaskReport::finding(about, finding)
     }
-}
-
-/// The source whose list a [`TaskReport::Findings`] replaces.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FindingOrigin {
-    /// A check that can have only the finding with this key.
-    Check(FindingKey),
-    ServiceProbe,
-    ArpSuppression,
-    FenceSettings,
-}
-
-/// The scope of a set of readiness checks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CheckedPart {
-    /// The `route=` of a group.
-    Route(GroupId),
-    Node,
-    Group(GroupId),
-}
-
-/// A monitor that reports all its current problems as one list.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FindingSource {
-    AddressConflicts,
-    Fixed,
-    Routes,
-    /// The state of a resource, identified by its group and position.
-    Service((GroupId, usize)),
-    /// The running start or stop of a resource.
-    Job((GroupId, usize)),
-    /// The failure of a resource that the supervisor restarts.
-    Repair((GroupId, usize)),
-    /// The pending health check of a resource.
-    HealthCheck((GroupId, usize)),
 }

@@ -10,6 +10,6 @@ pub(crate) mod host_names;
 pub(crate) mod keepalived;
 pub(crate) mod no_groups;
 pub(crate) mod open_change;
-pub(crate) mod split_brain;
+
 pub mod unreplicated;
 pub mod witness_host;

@@ -19,10 +19,10 @@ use crate::control::compare::PeerExchange;
 use crate::control::decisions::DecisionLog;
 use crate::control::keys::KeyReloader;
 use crate::control::socket::READERS;
-use crate::findings::OpenFindings;
 use crate::notify::Recipients;
-use crate::readiness::Readiness;
+use crate::observe::Readiness;
 use crate::runner::ChangeTracker;
+use crate::shared_observer::SharedObserver;
 use crate::web_unit::StatusPageUnit;
 use connection::ConnectionContext;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 pub struct ControlContext {
     /// How heartbeats are authenticated.
     pub key_reloader: Option<Arc<KeyReloader>>,
-    pub found: watch::Receiver<OpenFindings>,
+    pub observer: Option<SharedObserver>,
     pub fences: FenceHealth,
     pub data_figures: DataFigures,
     pub readiness: Option<Readiness>,
@@ -83,7 +83,7 @@ impl ControlContext {
     fn empty() -> ControlContext {
         ControlContext {
             key_reloader: None,
-            found: watch::Sender::new(OpenFindings::default()).subscribe(),
+            observer: None,
             fences: FenceHealth::default(),
             data_figures: DataFigures::default(),
             readiness: None,

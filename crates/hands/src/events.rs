@@ -10,9 +10,9 @@ use std::slice::from_ref;
 use std::sync::Arc;
 use systole_config::{Configuration, redact_line};
 use systole_observer::incidents::{IncidentNames, ReportedEvent};
+use systole_protocol::Finding;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::text::first_clause;
-use systole_protocol::{Finding, FindingKind};
 use systole_types::{Event, NodeName};
 
 /// Formats events with the node and group names of the configuration.
@@ -95,9 +95,7 @@ impl EventFormatter {
             ),
             ReportedEvent::Found(finding) => finding.text.clone(),
             // A change that ends in order is no problem that was resolved.
-            ReportedEvent::Resolved(finding)
-                if finding.remark && finding.about.kind == FindingKind::OpenChange =>
-            {
+            ReportedEvent::Resolved(finding) if finding.is_change_in_progress() => {
                 return None;
             }
             ReportedEvent::Resolved(finding) => {

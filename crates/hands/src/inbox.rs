@@ -6,19 +6,18 @@ pub mod reload;
 
 use crate::checks::arp_suppression::ArpSuppression;
 use crate::checks::data_figures::DataFigures;
-use crate::checks::split_brain::SplitBrains;
 use crate::checks::witness_host::WitnessHost;
 use crate::control::compare::PeerExchange;
 use crate::control::decisions::DecisionLog;
 use crate::control::keys::KeyReloader;
 use crate::control::reload::{Proposal, Reloader};
 use crate::events::EventFormatter;
-use crate::findings::{FindingSubjects, OpenFindings};
 use crate::hooks::Hooks;
 use crate::hooks::group::GroupHooks;
 use crate::kept::KeptFile;
 use crate::log::DaemonLog;
 use crate::notify::Notifications;
+use crate::observe::{Readiness, ReadinessTasks};
 use crate::persist::history::EventHistory;
 use crate::persist::lost_peers::LostPeers;
 use crate::persist::maintained::MaintainedGroups;
@@ -29,10 +28,11 @@ use crate::persist::record::RecordingQueue;
 use crate::persist::rule::QuorumFiles;
 use crate::persist::silences::GapStatistics;
 use crate::persist::writer::StateFileWriter;
-use crate::readiness::{Readiness, ReadinessTasks};
+use crate::shared_observer::SharedObserver;
 use crate::switchover::MoveSteps;
 use crate::timeouts::FLUSH_TIMEOUT;
 use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use systole_config::Configuration;
@@ -42,10 +42,10 @@ use systole_drivers::reports::TaskReport;
 use systole_drivers::requests::{HeartRequest, PendingRequests};
 use systole_drivers::{lines, witness_store};
 use systole_host::state::peers::StoredPeer;
-use systole_observer::incidents::{InterruptionKind, ReportedEvent};
+use systole_observer::incidents::ReportedEvent;
+use systole_observer::{Observer, ObserverEvent};
 use systole_protocol::bridge::{self, GroupRequest, LINE_MAX, LogLevel, ToHands, ToHeart};
 use systole_protocol::text::clean;
-use systole_protocol::{Finding, FindingKey};
 use systole_sys::wait::wall_ms;
 use systole_types::{ClusterRequest, Event, GroupId, Input, Message, NodeName};
 use tokio::io::BufReader;
@@ -95,7 +95,7 @@ pub struct Inbox {
     pub record: RecordingQueue,
     pub quorum_files: QuorumFiles,
     pub overrides: OverridesFile,
-    pub split_brains: SplitBrains,
+
     /// The request queue of the witness store.
     pub witness_store: Option<Sender<witness_store::StoreRequest>>,
     pub witness_host: WitnessHost,
@@ -106,9 +106,8 @@ pub struct Inbox {
     pub partial_line: Vec<u8>,
     pub to_heart: UnboundedSender<ToHeart>,
     pub reports: UnboundedReceiver<TaskReport>,
-    /// The unresolved problems of this node, which status requests read.
-    pub found: watch::Sender<OpenFindings>,
-    pub finding_subjects: FindingSubjects,
+    pub observer: SharedObserver,
+    pub run_dir: PathBuf,
     /// Exchanges configuration and history with the peers.
     pub peer_exchange: Arc<PeerExchange>,
     pub apply: Arc<crate::control::apply::ApplyRelay>,
@@ -181,10 +180,10 @@ impl Inbox {
         self.gap_statistics.close(FLUSH_TIMEOUT);
         self.maintenance.close(FLUSH_TIMEOUT);
         self.maintained.close(FLUSH_TIMEOUT);
-        self.split_brains.close(FLUSH_TIMEOUT);
-        self.readiness.close(FLUSH_TIMEOUT);
+
         self.periods.close(FLUSH_TIMEOUT);
-        self.notifications.flush(FLUSH_TIMEOUT);
+        self.notifications.flush();
+        self.observer.close(FLUSH_TIMEOUT);
         self.history.close(FLUSH_TIMEOUT);
         self.record.close(FLUSH_TIMEOUT);
     }
@@ -267,9 +266,9 @@ impl Inbox {
                 self.publish_event(at_ms, &event);
             }
             ToHands::Log { level, text } => self.log.line(level, &text),
-            ToHands::Resolved { about } => self.resolve_finding(&about),
+            ToHands::Resolved { about } => self.observe(|it| it.resolve_finding(&about)),
             ToHands::Digest(digest) => self.peer_exchange.answer_by(digest),
-            ToHands::Found(finding) => self.found(finding),
+            ToHands::Found(finding) => self.observe(|it| it.open_finding(finding)),
             ToHands::Answer { id, answer } => {
                 if !self.pending_requests.answered(id, answer) {
                     self.log.line(
@@ -321,13 +320,11 @@ impl Inbox {
         self.log.event(at_ms, event);
         self.hooks.handle_event(event);
         self.lost_peers.handle_event(event);
-        self.readiness.handle_event(event);
+        self.readiness.handle_event(at_ms, event);
         if let Event::Role { group, role, .. } = event {
             self.group_hooks.call(*group, *role);
         }
-        if let Event::SplitBrain { group, node, .. } = event {
-            self.split_brains.seen(*group, node.clone(), at_ms);
-        }
+
         let mut died = |node: &NodeName| {
             self.crashed_peers
                 .remove(node)
@@ -360,7 +357,7 @@ impl Inbox {
             TaskReport::Input(input) => {
                 if let systole_types::Input::JobDone { id, group, .. } = &input {
                     self.kept.job_done(*group);
-                    self.readiness.job_done(*group, *id);
+                    self.observer.lock().job_done(*group, *id);
                 }
                 self.send_to_heart(ToHeart::Input(input));
             }
@@ -385,64 +382,47 @@ impl Inbox {
             TaskReport::Reached { group, stage } => self.decisions.reached(group, stage),
             TaskReport::Log { level, text } => self.log.line(level, &text),
             TaskReport::Event(event) => self.publish_event(wall_ms(), &event),
-            TaskReport::Listed(source, all) => self
-                .found
-                .send_modify(|findings| findings.list(source, all)),
-            TaskReport::Checked(part) => {
-                _ = self
-                    .found
-                    .send_if_modified(|findings| findings.checked.insert(part))
-            }
-            TaskReport::Interrupted(stop) => {
-                if stop.kind == InterruptionKind::Stop {
-                    self.readiness.record_outside_stop(&stop.key);
-                }
-                self.notifications.add_interruption(&stop);
-            }
+            TaskReport::Listed(source, all) => self.observer.lock().list_details(source, all),
+            TaskReport::Observed(event) => self.handle_observed(event),
+            TaskReport::Interrupted(stop) => self.notifications.add_interruption(&stop),
             TaskReport::ScheduledDrill(report) => self.notifications.add_drill(&report),
-            TaskReport::Findings(origin, all) => {
-                for key in self.finding_subjects.relist(origin, &all) {
-                    self.resolve_finding(&key);
-                }
-                for finding in all {
-                    self.found(finding);
-                }
+            TaskReport::Findings(origin, all) => self.observe(|it| it.report_findings(origin, all)),
+        }
+    }
+
+    fn handle_observed(&mut self, event: ObserverEvent) {
+        match event {
+            ObserverEvent::Found(finding) => {
+                let level = if finding.remark {
+                    LogLevel::Warn
+                } else {
+                    LogLevel::Error
+                };
+                self.log.line(level, &finding.text);
+                self.record_and_notify(wall_ms(), ReportedEvent::Found(finding));
+            }
+            ObserverEvent::Resolved(finding) => {
+                self.log
+                    .line(LogLevel::Info, &self.formatter.resolved(&finding));
+                self.record_and_notify(wall_ms(), ReportedEvent::Resolved(finding));
+            }
+            ObserverEvent::OutageEnded(_) => self.notifications.wake(),
+            ObserverEvent::FailoverReady(subject) => {
+                let text = format!("Failover is ready again: {subject} works.");
+                self.log.line(LogLevel::Info, &text);
             }
         }
     }
 
-    fn found(&mut self, finding: Finding) {
-        if self.finding_subjects.is_retired(&finding.about) {
-            return;
-        }
+    /// Gives the observer an input. Its events are logged at once, so that they keep their place among the other lines.
+    fn observe(&mut self, input: impl FnOnce(&mut Observer)) {
+        let mut observer = self.observer.lock();
+        input(&mut observer);
+        let events: Vec<_> = std::iter::from_fn(|| observer.poll_event()).collect();
+        drop(observer);
 
-        let mut new = false;
-        self.found
-            .send_modify(|findings| new = findings.add(finding.clone()));
-        if new {
-            let finding = self.found.borrow().with_acceptance(finding);
-            let level = if finding.remark {
-                LogLevel::Warn
-            } else {
-                LogLevel::Error
-            };
-            self.log.line(level, &finding.text);
-            self.record_and_notify(wall_ms(), ReportedEvent::Found(finding));
-        }
-    }
-
-    fn resolve_finding(&mut self, about: &FindingKey) {
-        let mut before = None;
-        self.found.send_if_modified(|findings| {
-            before = findings
-                .remove(about)
-                .map(|finding| findings.with_acceptance(finding));
-            before.is_some()
-        });
-        if let Some(finding) = before {
-            self.log
-                .line(LogLevel::Info, &self.formatter.resolved(&finding));
-            self.record_and_notify(wall_ms(), ReportedEvent::Resolved(finding));
+        for event in events {
+            self.handle_observed(event);
         }
     }
 
@@ -457,15 +437,8 @@ impl Inbox {
         if let Some((id, ask)) = self.pending_requests.take(request) {
             if let ClusterRequest::Cleanup { group } = &ask {
                 let group = group.as_deref().map(GroupId::of_key);
-                if self.split_brains.clean_up(group) {
-                    self.pending_requests
-                        .add_to_answer(id, "the record of the split brain is cleared");
-                }
-                if self.readiness.clean_up(group) {
-                    self.pending_requests.add_to_answer(
-                        id,
-                        "unreachable ports and addresses are ignored until they respond again",
-                    );
+                for effect in self.readiness.clean_up(group) {
+                    self.pending_requests.add_to_answer(id, effect);
                 }
             }
             self.send_to_heart(ToHeart::Input(Input::Requested { id, request: ask }));

@@ -12,7 +12,7 @@
 //! | `runner`, `peer_messages` | carry out the supervisor's actions, and monitor services; talk to the peers' hands processes |
 //! | `control`, `web_unit`, `kept` | serve the commands; run the status page, and inform it during a restart |
 //! | `switchover`, `routes` | carry out the steps of a move; keep each `route=` at its active node |
-//! | `checks`, `readiness`, `findings` | detect problems, and collect them |
+//! | `shared_observer`, `observe`, `checks` | hold the observer; carry out its checks; report other problems to it |
 //! | `events`, `log`,  `notify`, `hooks` | report what happens |
 //! | `persist` | write the state files |
 #![forbid(unsafe_code)]
@@ -26,7 +26,7 @@ extern crate systole_host;
 pub mod checks;
 pub mod control;
 pub mod events;
-pub mod findings;
+
 pub mod hooks;
 mod inbox;
 
@@ -35,12 +35,13 @@ mod lifecycle;
 mod lock;
 pub mod log;
 pub mod notify;
+mod observe;
 mod outbox;
 pub mod peer_messages;
 mod persist;
-mod readiness;
 mod routes;
 pub mod runner;
+pub mod shared_observer;
 mod switchover;
 #[cfg(test)]
 pub mod tests;

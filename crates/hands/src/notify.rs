@@ -27,6 +27,7 @@ use systole_observer::incidents::{ReportedEvent, ServiceInterruption};
 use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::incident::{IncidentLog, IncidentRecord};
 use systole_protocol::{DrillReport, FindingKey};
+use systole_sys::wait::wall_ms;
 use systole_types::GroupId;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
@@ -101,37 +102,47 @@ impl Notifications {
 
     /// Handles an event of this node. Never blocks.
     pub fn add_event(&self, at_ms: u64, event: &ReportedEvent, text: &str) {
-        self.monitor.record_event(at_ms, event, text);
+        self.monitor
+            .record(|observer| observer.record_event(at_ms, event, text));
     }
 
     /// Handles an outage that the core does not see, or sees late.
     pub fn add_interruption(&self, stop: &ServiceInterruption) {
-        self.monitor.record_interruption(stop);
+        self.monitor
+            .record(|observer| observer.record_interruption(stop));
+    }
+
+    /// Has the incidents updated soon.
+    pub fn wake(&self) {
+        self.monitor.record(|_| {});
     }
 
     /// Handles a step of a scheduled drill on any node.
     pub fn add_drill(&self, report: &DrillReport) {
-        self.monitor.record_drill(report);
+        self.monitor
+            .record(|observer| observer.incidents().record_drill(wall_ms(), report));
     }
 
     /// Handles a peer's receipts for a notification, so that this node does not repeat it.
     pub fn delivered_by_peer(&self, receipts: &[u32]) {
-        self.monitor.record_receipts(receipts);
+        self.monitor
+            .record(|observer| observer.incidents().record_receipts(wall_ms(), receipts));
     }
 
     /// Handles a peer's record of an incident.
     pub fn recorded_by_peer(&self, record: IncidentRecord) {
-        self.monitor.adopt(record);
+        self.monitor
+            .record(|observer| observer.incidents().log.add(record, wall_ms()));
     }
 
-    /// Saves the incidents for the next daemon, waiting at most `within`.
-    pub fn flush(&self, within: Duration) {
-        self.monitor.finish(within);
+    /// Saves the incidents for the next daemon.
+    pub fn flush(&self) {
+        self.monitor.finish();
     }
 
     /// Sends all pending notifications, waiting at most `within`.
     pub async fn close(&mut self, within: Duration) {
-        self.flush(within);
+        self.flush();
         self.ending.send_replace(true);
         if timeout(within, &mut self.dispatcher).await.is_err() {
             self.dispatcher.abort();

@@ -3,16 +3,16 @@
 //! and responses.
 
 use serde_json::from_str;
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_drivers::services::kinds::compose::digest::{AppliedProject, ProjectDigest};
 use systole_protocol::bridge::ToHeart;
 use systole_protocol::incident::IncidentRecord;
 use systole_protocol::{
-    AddressKey, NodeFacts, ProbeMessage, ProbeReply, ProbeRequest, RouteReport, ServedRecord,
+    NodeFacts, ProbeMessage, ProbeReply, ProbeRequest, RouteReport, ServedRecord,
 };
-use systole_types::readiness::service::{ServiceResults, ServiceTarget};
+use systole_types::readiness::service::ServiceTarget;
+use systole_types::status::ClientService;
 use systole_types::{ClusterSettings, GroupId, MessageBody, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -45,6 +45,8 @@ pub enum PeerMessage {
     Facts(NodeFacts),
     /// Some of the sender's evidence of where groups have run.
     Served(Vec<ServedRecord>),
+    /// Whether the clients of the groups on the sender are served, where their state would mislead.
+    Clients(Vec<(GroupId, ClientService)>),
     /// The state of the route of a group that the sender runs.
     Route(RouteReport),
     /// An incident whose end the sender reports.
@@ -117,6 +119,7 @@ impl PeerMessage {
             PeerMessage::ArpSeen { number, seen } => format!("arp-seen {number} {seen}"),
             PeerMessage::Paused(ms) => format!("paused {ms}"),
             PeerMessage::Facts(facts) => with_json("facts", facts),
+            PeerMessage::Clients(all) => with_json("clients", all),
             PeerMessage::Route(report) => with_json("route", report),
             PeerMessage::Served(all) => with_json("served", all),
             PeerMessage::Incident(record) => with_json("incident", record),
@@ -158,6 +161,7 @@ impl PeerMessage {
         let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
         match word {
             "facts" => from_str(rest).ok().map(PeerMessage::Facts),
+            "clients" => from_str(rest).ok().map(PeerMessage::Clients),
             "route" => from_str(rest).ok().map(PeerMessage::Route),
             "served" => from_str(rest).ok().map(PeerMessage::Served),
             "incident" => from_str(rest).ok().map(PeerMessage::Incident),
@@ -287,6 +291,7 @@ fn messages_round_trip_and_unknown_ones_are_ignored() {
         }),
         PeerMessage::ProfileReceived(u64::MAX),
         PeerMessage::Served(Vec::new()),
+        PeerMessage::Clients(vec![(GroupId(7), ClientService::Served { for_ms: 1 })]),
         PeerMessage::Incident(IncidentRecord {
             began_ms: 1,
             ended_ms: Some(2),

@@ -1,8 +1,8 @@
 //! Writes the daemon's state to disk without blocking the main loop.
 
 pub(crate) mod copies;
+pub(crate) mod evidence;
 pub mod history;
-pub(crate) mod incidents;
 pub(crate) mod instances;
 pub(crate) mod lost_peers;
 pub(crate) mod maintained;

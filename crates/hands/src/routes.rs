@@ -1,24 +1,23 @@
 //! Keeps each `route=` pointing to its group's active node, and reports when that would fail.
 //!
 //! `worker` runs the rules of `systole_supervisor::route`, and `publication` proves that a claim would
-//! reach clients. `readiness` resolves the names and connects through the route, as a client would.
+//! reach clients. `observe` resolves the names and connects through the route, as a client would.
 
 mod forwarding;
-mod location;
+
 mod policy;
 mod publication;
-mod repair;
+
 mod saved;
 mod state;
 mod tasks;
 mod worker;
 
 pub(crate) use state::GroupRoute;
-pub use state::{RouteArrival, RouteMoveError};
-use systole_observer::report::PortResults;
+pub use state::RouteMoveError;
 pub use tasks::RouteTasks;
 
-use crate::findings::OpenFindings;
+use crate::shared_observer::SharedObserver;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,13 +25,14 @@ use systole_config::Configuration;
 use systole_config::client_route::RouteProvider;
 use systole_drivers::client_route::OwnerPolls;
 use systole_drivers::network::forwarding::ForwardingError;
-use systole_drivers::reports::{CheckedPart, TaskReport};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::task::Locked;
-use systole_protocol::health::notes::{ClusterNotes, UnverifiedKind};
+use systole_observer::route::RouteArrival;
+use systole_protocol::health::notes::ClusterNotes;
 use systole_protocol::{Finding, FindingKey, RouteLocation, RouteReport};
 use systole_types::{GroupId, NodeName};
+use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::sync::{Notify, watch};
 
 /// The routes of all groups that this node may run. Clones share them.
 #[derive(Debug, Clone)]
@@ -54,14 +54,13 @@ impl ClientRoutes {
         }
     }
 
-    /// Takes over the routes of a configuration. The unchanged ones keep their state, and the groups
-    /// of the others are not ready until those have been verified.
+    /// Takes over the routes of a configuration. Returns the groups whose routes are unchanged, and keep their state.
     pub fn configure(
         &self,
         configuration: &Configuration,
-        found: &watch::Sender<OpenFindings>,
+        observer: &SharedObserver,
         reports: &UnboundedSender<TaskReport>,
-    ) {
+    ) -> BTreeSet<GroupId> {
         let core = &configuration.core;
         let mut routes = BTreeMap::new();
         let mut unchanged = BTreeSet::new();
@@ -74,6 +73,7 @@ impl ClientRoutes {
                 configuration,
                 &self.owner_polls,
                 &self.run_dir,
+                observer,
                 reports,
             ) else {
                 continue;
@@ -88,13 +88,8 @@ impl ClientRoutes {
             routes.insert(group.id, route);
         }
 
-        found.send_modify(|open| {
-            for group in open.routed.difference(&unchanged) {
-                open.checked.remove(&CheckedPart::Route(*group));
-            }
-            open.routed = routes.keys().copied().collect();
-        });
         *self.routes.lock() = routes;
+        unchanged
     }
 
     /// Returns the keys of the findings that the routes can have.
@@ -176,9 +171,6 @@ impl ClientRoutes {
     pub fn add_notes(&self, notes: &mut ClusterNotes) {
         for route in self.all() {
             route.add_notes(notes);
-            for text in route.unverified.lock().iter() {
-                notes.add(UnverifiedKind::Route, text);
-            }
         }
     }
 
@@ -187,31 +179,9 @@ impl ClientRoutes {
         Some(self.of(group)?.subject.clone())
     }
 
-    /// Takes over the results of the service probe for these groups.
-    pub fn set_port_results(&self, mut results: BTreeMap<GroupId, PortResults>) {
-        for route in self.all() {
-            route.set_port_results(results.remove(&route.group).unwrap_or_default());
-        }
-    }
-
     /// Returns the addresses of a group whose route only the active node can test: its announcement.
     pub fn announced_subject(&self, group: GroupId) -> Option<String> {
         let route = self.of(group)?;
         matches!(route.settings.provider, RouteProvider::Bgp { .. }).then(|| route.subject.clone())
-    }
-
-    /// Records that somebody has reached the group through its route.
-    pub fn record_reached(&self, group: GroupId) {
-        if let Some(route) = self.of(group) {
-            route.record_reached();
-        }
-    }
-
-    /// Returns the groups that some node has reached through their routes.
-    pub fn reached(&self) -> impl Iterator<Item = GroupId> {
-        self.all()
-            .into_iter()
-            .filter(|route| route.is_reached())
-            .map(|route| route.group)
     }
 }

@@ -22,7 +22,6 @@ mod monitoring;
 mod nonlocal_bind;
 mod owner;
 pub mod preflight;
-mod standby;
 mod start;
 pub mod state_file;
 mod stop;
@@ -34,7 +33,6 @@ use context::ExecutorContext;
 pub use contract::GroupExecutor;
 pub use group::GroupRunner;
 use group_checks::GroupChecks;
-use standby::StandbyFindings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -136,13 +134,11 @@ impl Executor {
         let supervisor = Supervisor::new(configure::of_node(configuration), previous, now());
         let (configured, removed) = (supervisor.configured_groups(), supervisor.removed_groups());
 
-        let standby = StandbyFindings::new(reports.clone());
         let shared = Arc::new(ExecutorContext {
             forwarder: PortForwarder::new(&configuration.core.me, run_dir, reports.clone()),
             network,
             reports,
             services,
-            standby,
             supervisor: Locked::new(supervisor),
             unblocked: tokio::sync::Notify::new(),
             progressed: tokio::sync::Notify::new(),

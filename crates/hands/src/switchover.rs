@@ -3,7 +3,7 @@
 //!
 //! A step starts and stops nothing, and is cancelled by dropping it.
 
-use crate::readiness::{ClientsNotServed, Readiness, TargetNotReady};
+use crate::observe::{ClientsNotServed, Readiness, TargetNotReady};
 use crate::routes::RouteMoveError;
 use crate::runner::GroupRunner;
 use std::collections::BTreeMap;

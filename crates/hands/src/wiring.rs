@@ -3,7 +3,7 @@
 use crate::checks::arp_suppression::ArpSuppression;
 use crate::checks::{
     clocks, config_changes, data_figures, etcd_history, host_names, keepalived, open_change,
-    split_brain, witness_host,
+    witness_host,
 };
 use crate::control::{self, compare, decisions, keys};
 use crate::inbox::{self, Inbox};
@@ -12,9 +12,9 @@ use crate::persist::{
     rule, silences,
 };
 use crate::runner::{ChangeTracker, Executor, ExecutorOptions, GroupRunner};
+use crate::shared_observer::SharedObserver;
 use crate::{
-    events, findings, hooks, kept, log, notify, outbox, peer_messages, readiness, switchover,
-    web_unit,
+    events, hooks, kept, log, notify, observe, outbox, peer_messages, switchover, web_unit,
 };
 use anyhow::Context;
 use std::collections::VecDeque;
@@ -77,7 +77,7 @@ pub fn control_context(
         changes,
         reloader: Some(Arc::clone(&inbox.reloader)),
         key_reloader: Some(Arc::clone(&inbox.key_reloader)),
-        found: inbox.found.subscribe(),
+        observer: Some(inbox.observer.clone()),
         fences: inbox.fences.tested(),
         data_figures: inbox.data_figures.clone(),
         readiness: Some(inbox.readiness.clone()),
@@ -165,35 +165,28 @@ pub fn build_inbox(
         inbox::reload::findings_of(&startup.configuration),
     ]
     .concat();
-    let open_findings = watch::Sender::new(findings::OpenFindings::of(
-        known,
-        startup.configuration.accepted.clone(),
-    ));
+
     let peer_sender = peer_messages::PeerSender::of(&startup.configuration.core, to_heart.clone());
-    let split_brains = split_brain::SplitBrains::open(
-        startup,
-        peer_sender.clone(),
-        open_findings.clone(),
-        reporter.clone(),
-    );
-    let readiness = readiness::Readiness::open(
+    let observer = SharedObserver::open(startup, known, peer_sender.clone(), reporter.clone());
+    let readiness = observe::Readiness::open(
         startup,
         runners,
         peer_sender.clone(),
-        open_findings.clone(),
+        observer.clone(),
         reporter.clone(),
     );
     let arp_suppression = ArpSuppression::new(
         &startup.configuration,
         peer_sender.clone(),
+        observer.clone(),
         reporter.clone(),
     );
     let channels = notify::NotifyChannels {
         request_sender: request_sender.clone(),
-        found: open_findings.subscribe(),
+        observer: observer.clone(),
         others: peer_sender,
         history: Arc::clone(&history),
-        profiles: readiness.profiles.clone(),
+
         routes: readiness.routes.clone(),
         reports: reporter.clone(),
     };
@@ -204,7 +197,7 @@ pub fn build_inbox(
         to_heart.clone(),
         reporter.clone(),
     );
-    let mut inbox = Inbox {
+    let inbox = Inbox {
         apply: control::apply::ApplyRelay::new(
             startup,
             configuration.subscribe(),
@@ -249,7 +242,6 @@ pub fn build_inbox(
         to_heart,
         reports,
         arp_suppression,
-        split_brains,
         move_steps: switchover::MoveSteps::new(runners, readiness.clone(), reporter.clone()),
         readiness,
         readiness_tasks: None,
@@ -257,8 +249,8 @@ pub fn build_inbox(
         key_reloader,
         history,
         notifications: notify::Notifications::start(startup, recipients, channels),
-        found: open_findings,
-        finding_subjects: findings::FindingSubjects::default(),
+        observer,
+        run_dir: startup.run_dir.clone(),
         decisions: decisions::DecisionLog::open(startup.run_dir.clone()),
         requests,
         signals: signals
@@ -268,6 +260,7 @@ pub fn build_inbox(
         crashed_peers: Default::default(),
         deferred: VecDeque::new(),
     };
-    inbox.finding_subjects.replace(inbox.subjects());
+    let subjects = inbox.subjects();
+    inbox.observer.lock().set_subjects(subjects);
     Ok((inbox, request_sender, cached_status))
 }

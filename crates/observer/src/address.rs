@@ -37,10 +37,10 @@ pub const PORTS_MAX: usize = 16;
 const UDP_PORTS_MAX: usize = 8;
 
 /// The state of the service probe for one address at which clients reach a group.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ServiceAddress {
     pub group: GroupId,
-    key: String,
+    pub(crate) key: String,
     /// The name of the group in problem reports.
     label: String,
     pub(crate) fingerprint: GroupId,
@@ -57,8 +57,7 @@ pub struct ServiceAddress {
     pub(crate) has_probed: bool,
     /// The time that the group's services have for their start.
     pub(crate) start_timeout: Duration,
-    /// The group's current uninterrupted run on one node. `None` while the group moves, is down or
-    /// is in maintenance.
+    /// The group's current uninterrupted run on one node. `None` while the group moves or is down.
     pub run: Option<ServicePeriod>,
     /// The last list of the ports to probe, which this node or a peer has made as the active node. It
     /// may arrive before this node has noticed that the group moved.
@@ -71,6 +70,8 @@ pub struct ServiceAddress {
     closed: BTreeSet<u16>,
     /// Whether a peer has sent a probe message. Older versions neither probe nor list their ports.
     peer_takes_part: bool,
+    /// Whether all peers are dead, so that none probes.
+    pub(crate) is_alone: bool,
     /// The number of the round in which a standby next probes this address, or the active node next
     /// sends its list of ports.
     pub(crate) due: u64,
@@ -88,7 +89,7 @@ struct ListedPorts {
 }
 
 /// A period in which the group runs on one node without interruption.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ServicePeriod {
     pub active: NodeName,
     pub length: Duration,
@@ -96,8 +97,10 @@ pub struct ServicePeriod {
     series: ProbeSeries,
     /// When the current run of failed probes began.
     missed_since: Option<Moment>,
-    /// When the active node learned that no port answers.
+    /// On the active node, since when no port has answered.
     unreachable_since: Option<Moment>,
+    /// Whether the active node's last look found no listener at any port that counts.
+    has_no_listener: bool,
     witness: Option<WitnessResults>,
     /// The probe results of each standby. The active node stores its peers' results, and a standby
     /// stores its own.
@@ -105,7 +108,7 @@ pub struct ServicePeriod {
 }
 
 /// The latest results of one standby.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct StandbyResults {
     results: ServiceResults,
     neighbour: Option<IpAddr>,
@@ -132,6 +135,7 @@ impl ServiceAddress {
             witnessed: BTreeSet::new(),
             closed: BTreeSet::new(),
             peer_takes_part: false,
+            is_alone: false,
             due: 0,
             witness_due: 0,
         }
@@ -176,6 +180,7 @@ impl ServiceAddress {
                     series,
                     missed_since: None,
                     unreachable_since: None,
+                    has_no_listener: false,
                     witness: None,
                     views,
                 });
@@ -254,6 +259,10 @@ impl ServiceAddress {
         udp: BTreeSet<u16>,
     ) -> Option<ProbeMessage> {
         self.forget_unlisted_ports(&tcp);
+        let has_no_listener =
+            udp.is_empty() && self.proven_ports().all(|port| !tcp.contains(&port));
+        self.run.as_mut()?.has_no_listener = has_no_listener;
+
         let mut udp: BTreeSet<u16> = udp.into_iter().take(UDP_PORTS_MAX).collect();
         if self.has_answered(ServiceTarget::DNS) {
             udp.insert(DNS_PORT);
@@ -513,6 +522,12 @@ impl ServiceAddress {
     /// Returns whether the active node is known to be reached at every port that counts.
     pub fn is_reached(&self) -> bool {
         matches!(self.worst_view(), Some((SafeguardHealth::Healthy, _)))
+    }
+
+    /// Returns whether the absence of a failure means that an earlier one is over. A move or a restart only discards
+    /// the results. Without a peer the standby's probe does not exist, and the status is degraded for that reason.
+    pub(crate) fn has_no_open_question(&self) -> bool {
+        self.is_reached() || !self.counts() || self.is_alone
     }
 
     fn worst_view(&self) -> Option<(SafeguardHealth, &StandbyResults)> {

@@ -2,12 +2,14 @@
 
 use crate::Observer;
 use crate::address::{AddressRoute, ServiceAddress};
+use crate::findings::CheckedPart;
 use crate::group::ObservedGroup;
+use crate::incidents::incident::IncidentTiming;
 use crate::saved::StoredProbe;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use systole_config::{AddressSpec, Resource, ResourceGroup, ServiceOptions};
-use systole_protocol::AddressKey;
+use systole_protocol::{AddressKey, FindingKey};
 use systole_types::GroupId;
 
 /// What only the drivers know of a group.
@@ -17,7 +19,24 @@ pub struct GroupTraits {
     pub route: Option<AddressRoute>,
     /// The time that the services have to open their ports.
     pub start_timeout: Duration,
-    pub has_inventory: bool,
+    /// The names or addresses that clients use, if the group has a `route=` and may run here.
+    pub route_subject: Option<String>,
+    /// Whether that route is new, or has changed.
+    pub is_route_edited: bool,
+    /// Whether a switchover forwards the clients that have an old DNS answer.
+    pub forwards: bool,
+    /// The keys of the findings of its services' preflight checks, and of their inventories.
+    pub service_subjects: Vec<FindingKey>,
+    pub inventory_subjects: Vec<FindingKey>,
+    pub service_count: usize,
+    pub is_warm: bool,
+    /// The longest `monitor=` of its services.
+    pub monitor_period: Duration,
+    /// Whether it has a web server or a `check=`.
+    pub has_profile: bool,
+    /// Whether a hang of one of its services would show first in the queue of its sockets.
+    pub watches_queues: bool,
+
     /// Whether this configuration has changed the group's definition.
     pub is_edited: bool,
 }
@@ -31,16 +50,19 @@ impl Observer {
         traits_of: impl Fn(&ResourceGroup) -> GroupTraits,
     ) {
         let labels = systole_config::labels(groups);
-        let earlier_groups = std::mem::take(&mut self.groups);
+        let mut earlier_groups = std::mem::take(&mut self.groups);
         let mut earlier_addresses = std::mem::take(&mut self.addresses);
         let mut earlier_comparisons = std::mem::take(&mut self.comparisons);
 
         for group in groups {
             let traits = traits_of(group);
             let label = labels.get(&group.key).unwrap_or(&group.key);
-            let observed = ObservedGroup::of(group, defaults);
-            let earlier = earlier_groups.get(&group.id);
-            let keeps_ports = earlier.is_some_and(|earlier| observed.keeps_ports_of(earlier));
+            let mut observed = ObservedGroup::of(group, label, defaults, traits.clone());
+            let mut keeps_ports = false;
+            if let Some(earlier) = earlier_groups.get_mut(&group.id) {
+                keeps_ports = observed.keeps_ports_of(earlier);
+                observed.continue_from(earlier);
+            }
             self.groups.insert(group.id, observed);
 
             for (id, spec, route) in client_addresses(group, traits.route.as_ref()) {
@@ -55,7 +77,7 @@ impl Observer {
                 self.addresses.insert(id, address);
             }
 
-            if traits.has_inventory {
+            if !traits.inventory_subjects.is_empty() {
                 let mut comparisons = earlier_comparisons.remove(&group.id).unwrap_or_default();
                 if traits.is_edited {
                     comparisons.follow_edit();
@@ -64,6 +86,42 @@ impl Observer {
             }
         }
         self.forget_removed(&earlier_groups);
+        self.forget_outdated_checks();
+        self.incidents.set_labels(labels);
+        self.report_split_brains();
+        self.report();
+    }
+
+    /// Takes over the keys of `#@ accept`, whether there is a `#@ notify`, and the delays of notifications.
+    pub fn configure_reports(
+        &mut self,
+        accepted: Vec<String>,
+        has_recipients: bool,
+        timing: IncidentTiming,
+    ) {
+        self.findings.set_accepted(accepted);
+        self.set_has_recipients(has_recipients);
+        self.incidents.set_timing(timing);
+    }
+
+    /// An edited group or route is not ready until it has been checked again.
+    fn forget_outdated_checks(&mut self) {
+        let groups = &self.groups;
+        let is_unchanged = |id: &GroupId| groups.get(id).is_some_and(|it| !it.traits.is_edited);
+        let keeps_route = |id: &GroupId| {
+            let traits = groups.get(id).map(|it| &it.traits);
+            traits.is_some_and(|it| it.route_subject.is_some() && !it.is_route_edited)
+        };
+        self.schedule.follow_reload(is_unchanged);
+        self.routes.retain(|id, _| keeps_route(id));
+        self.findings.retain_checked(|part| match part {
+            CheckedPart::Node => !groups.is_empty(),
+            CheckedPart::Group(id) => is_unchanged(id),
+            CheckedPart::Route(id) => keeps_route(id),
+        });
+        if groups.is_empty() {
+            self.set_booting(None);
+        }
     }
 
     /// The runs of the `earlier` groups stay until the next reload, because this one may be rolled back.
@@ -72,6 +130,13 @@ impl Observer {
         let known: BTreeSet<_> = groups.map(|group| group.fingerprint).collect();
         self.saved.runs.retain(|(hash, ..), _| known.contains(hash));
         self.unshared.retain(|(hash, ..)| known.contains(hash));
+
+        self.saved
+            .good_sites
+            .retain(|id, _| self.groups.contains_key(id));
+        self.saved
+            .split_brains
+            .retain(|id, _| self.groups.contains_key(id));
 
         let compared = &self.comparisons;
         self.saved.setups.retain(|id, _| compared.contains_key(id));

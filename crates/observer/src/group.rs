@@ -1,26 +1,82 @@
 //! What the observer derives from the definition of a group.
 
+use crate::clients::StartRequests;
+use crate::configure::GroupTraits;
+use crate::moves::MoveBaseline;
+use crate::profiles::ProfileEvidence;
 use std::collections::BTreeSet;
 use systole_config::service_options::MonitorInterval;
 use systole_config::{ResourceGroup, ResourceKind, ServiceOptions};
-use systole_types::GroupId;
+use systole_types::readiness::node::GroupReadiness;
+use systole_types::{GroupId, JobId, Moment};
 
 /// What the observer keeps of a group's definition.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct ObservedGroup {
+    pub key: String,
+    pub label: String,
+    pub traits: GroupTraits,
+    pub state: GroupState,
+    /// The readiness that the core has been told.
+    pub reported: GroupReadiness,
+    /// What worked on the source of the move that brings the group here.
+    pub baseline: Option<MoveBaseline>,
+    /// Whether a start runs a service or a hook, which may open a port later.
+    pub starts_programs: bool,
     pub fingerprint: GroupId,
     pub unchecked: UncheckedParts,
     words: BTreeSet<String>,
     has_services: bool,
 }
 
+/// What is known of one definition of a group. An edit discards it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct GroupState {
+    /// The job that is running.
+    pub job: Option<JobId>,
+    /// Whether a reload has brought this definition.
+    pub is_edited: bool,
+    /// Whether somebody has stopped a service here, perhaps to upgrade it, since this node was a standby.
+    pub was_stopped: bool,
+    pub profile: ProfileEvidence,
+    /// The requests to the group while it starts here.
+    pub start: Option<StartRequests>,
+    /// When the last trial of forwarding passed.
+    pub forwarded_at: Option<Moment>,
+}
+
 impl ObservedGroup {
-    pub(crate) fn of(group: &ResourceGroup, defaults: &ServiceOptions) -> ObservedGroup {
+    pub(crate) fn of(
+        group: &ResourceGroup,
+        label: &str,
+        defaults: &ServiceOptions,
+        traits: GroupTraits,
+    ) -> ObservedGroup {
         ObservedGroup {
+            key: group.key.clone(),
+            label: label.to_owned(),
+            state: GroupState {
+                is_edited: traits.is_edited,
+                ..GroupState::default()
+            },
+            traits,
+            // The core also begins with this value.
+            reported: GroupReadiness::Pending,
+            baseline: None,
+            starts_programs: has_services(group) || group.all_hooks().next().is_some(),
             fingerprint: fingerprint(group),
             unchecked: UncheckedParts::of(group, defaults),
             words: group.resources.iter().map(|it| it.word.clone()).collect(),
             has_services: has_services(group),
+        }
+    }
+
+    /// Takes over what is still true of the group's definition before a reload.
+    pub(crate) fn continue_from(&mut self, earlier: &mut ObservedGroup) {
+        self.reported = earlier.reported.clone();
+        self.baseline = earlier.baseline.take();
+        if !self.traits.is_edited {
+            self.state = std::mem::take(&mut earlier.state);
         }
     }
 
@@ -32,7 +88,7 @@ impl ObservedGroup {
 }
 
 /// The parts of a group that the periodic checks cannot verify.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct UncheckedParts {
     pub cold_services: Vec<String>,
     pub unmonitored_services: Vec<String>,
@@ -66,7 +122,7 @@ impl UncheckedParts {
 
 /// Hashes a group's resources. Stored ports are discarded when the hash changes, so that a service
 /// removed from haresources is no longer probed.
-pub(crate) fn fingerprint(group: &ResourceGroup) -> GroupId {
+pub fn fingerprint(group: &ResourceGroup) -> GroupId {
     GroupId::of_key(
         &group
             .resources

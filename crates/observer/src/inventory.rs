@@ -11,7 +11,9 @@ pub use mounts::PeerMounts;
 pub use setup::NodeSetup;
 
 use crate::Observer;
-use std::collections::BTreeMap;
+use crate::schedule::comparison::FileStamps;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use systole_protocol::health::notes::{ClusterNotes, UnverifiedKind};
 use systole_protocol::health::readiness::is_standby;
 use systole_protocol::text::clean;
@@ -22,7 +24,7 @@ pub const DIFFERENCES_MAX: usize = 6;
 const DIFFERENCE_BYTES: usize = 115;
 
 /// The results of the comparisons for one group.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Comparisons {
     /// The last inventory of a peer.
     received: Option<GroupInventory>,
@@ -31,16 +33,27 @@ pub(crate) struct Comparisons {
     private_differences: Vec<String>,
     /// Whether this node has changed since the group ran here.
     has_changed: bool,
+    /// The configuration files in the newest inventory of any node, and their last state here.
+    files: BTreeSet<PathBuf>,
+    stamps: FileStamps,
 }
 
 /// What a standby has found different from the active node of that time.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Differences {
     active: NodeName,
     items: Vec<String>,
 }
 
 impl Comparisons {
+    /// Returns whether any file has changed since the last call.
+    pub(crate) fn replace_stamps(&mut self, stamps: FileStamps) -> bool {
+        let before = std::mem::replace(&mut self.stamps, stamps);
+        before
+            .iter()
+            .any(|(file, old)| self.stamps.get(file).is_some_and(|new| new != old))
+    }
+
     /// Forgets the differences, which may concern a service that an edit has removed.
     pub(crate) fn follow_edit(&mut self) {
         self.by_standby.clear();
@@ -55,8 +68,22 @@ impl Observer {
             return;
         };
         let mounts = inventory.mounts();
+        comparisons.files = inventory.configuration_files();
         comparisons.received = Some(inventory);
         self.expect_mounts(from, group, mounts);
+    }
+
+    /// Records the inventory of a group that runs here.
+    pub fn record_own_inventory(&mut self, group: GroupId, inventory: &GroupInventory) {
+        self.record_active_setup(group, Some(NodeSetup::of_inventory(inventory)));
+        if let Some(comparisons) = self.comparisons.get_mut(&group) {
+            comparisons.files = inventory.configuration_files();
+        }
+    }
+
+    /// Returns the files whose change outdates the checks of a group, or `None` if it has no inventory.
+    pub fn examined_files(&self, group: GroupId) -> Option<&BTreeSet<PathBuf>> {
+        Some(&self.comparisons.get(&group)?.files)
     }
 
     /// Returns the last inventory that a peer has sent to this daemon.
@@ -66,7 +93,7 @@ impl Observer {
 
     /// Forgets what the peers have used, for one group or for all. `systole cleanup` thereby ends the report
     /// of a mount that the active node has given up.
-    pub fn forget_inventories(&mut self, group: Option<GroupId>) {
+    pub(crate) fn forget_inventories(&mut self, group: Option<GroupId>) {
         for (id, comparisons) in &mut self.comparisons {
             if group.is_none_or(|group| group == *id) {
                 comparisons.received = None;
@@ -117,17 +144,33 @@ impl Observer {
         }
 
         for group in &status.groups {
-            let differences = self.comparisons.get(&group.group).map(|it| &it.by_standby);
-            for (standby, Differences { active, items }) in differences.into_iter().flatten() {
-                if is_standby(group, standby)
-                    && is_online(standby)
-                    && group.active_nodes.contains(active)
-                {
-                    for item in items {
-                        notes.add(UnverifiedKind::Difference, format!("{item} on {standby}"));
+            let (Some(comparisons), [active]) =
+                (self.comparisons.get(&group.group), &group.active_nodes[..])
+            else {
+                continue;
+            };
+            for standby in status.nodes.iter().map(|node| &node.name) {
+                if !is_standby(group, standby) || !is_online(standby) {
+                    continue;
+                }
+                match comparisons.by_standby.get(standby) {
+                    Some(Differences { active: of, items }) if of == active => {
+                        for item in items {
+                            notes.add(UnverifiedKind::Difference, format!("{item} on {standby}"));
+                        }
                     }
+                    _ if self.is_comparing(standby, active) => {
+                        notes.add(UnverifiedKind::Comparison, standby)
+                    }
+                    _ => {}
                 }
             }
         }
+    }
+
+    /// Returns whether this node takes part in comparing the two, and so learns the result.
+    fn is_comparing(&self, standby: &NodeName, active: &NodeName) -> bool {
+        let me = &self.settings.me;
+        standby == me && self.may_observe(active) || active == me && self.may_observe(standby)
     }
 }

@@ -1,14 +1,25 @@
 //! The observer's state, and the inputs that concern all of it.
 
-use crate::address::ServiceAddress;
+use crate::address::{Outage, ServiceAddress};
+use crate::arp::SuppressionProgress;
+use crate::clients::ClientExchange;
+use crate::facts::FactExchange;
+use crate::findings::OpenFindings;
 use crate::group::ObservedGroup;
+use crate::incidents::IncidentNames;
+use crate::incidents::incident::IncidentTiming;
+use crate::incidents::outage::ClientAnswer;
+use crate::incidents::tracker::{DaemonStart, IncidentTracker};
 use crate::inventory::Comparisons;
-use crate::saved::{RunRecord, SavedEvidence};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::route::RouteEvidence;
+use crate::saved::{RunRecord, SavedEvidence, SavedIncidents};
+use crate::schedule::{CheckPeriods, CheckSchedule};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
-use systole_protocol::incident::DAY_MS;
-use systole_protocol::{AddressKey, NodeFacts, ProbeMessage};
-use systole_types::{GroupId, Moment, NodeName};
+use systole_protocol::incident::{DAY_MS, IncidentLog};
+use systole_protocol::{AddressKey, Finding, NodeFacts, ProbeMessage, ServedRecord};
+use systole_types::status::ClientService;
+use systole_types::{GroupId, Job, JobId, JobKind, Moment, NodeName};
 
 /// The settings that no reload changes.
 #[derive(Debug, Clone)]
@@ -21,13 +32,49 @@ pub struct ObserverSettings {
     /// For this long after a start, a failed probe behind a route is not reported. The route has findings of
     /// its own while it follows the group.
     pub route_grace: Duration,
+    pub periods: CheckPeriods,
+}
+
+/// How this daemon has begun.
+#[derive(Debug, Clone)]
+pub struct DaemonOrigin {
+    /// The time since 1970.
+    pub wall_ms: u64,
+    pub start: DaemonStart,
+    /// Keeps results that were meant for an earlier daemon from counting.
+    pub random: u64,
+    /// The keys of the groups whose first start ends no outage.
+    pub new_groups: BTreeSet<String>,
+    /// The problems that the start-up has found, and has logged.
+    pub findings: Vec<Finding>,
+    pub timing: IncidentTiming,
+}
+
+/// Something for the log, the history or the notifications.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ObserverEvent {
+    Found(Finding),
+    Resolved(Finding),
+    /// Probes succeed again. Nothing else shows that, so the incidents need a new status.
+    OutageEnded(Outage),
+    /// The named safeguard has recovered, and a failover is possible again.
+    FailoverReady(String),
+}
+
+/// A message for the observer of a peer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ObserverMessage {
+    Facts(NodeFacts),
+    Served(Vec<ServedRecord>),
+    Clients(Vec<(GroupId, ClientService)>),
 }
 
 /// The evidence of one node.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Observer {
     pub(crate) settings: ObserverSettings,
     pub(crate) now: Moment,
+    pub(crate) wall_ms: u64,
     /// The days since 1970.
     pub(crate) today: u64,
     /// The number of the current round of probes.
@@ -41,17 +88,57 @@ pub struct Observer {
     pub(crate) peer_facts: BTreeMap<NodeName, NodeFacts>,
     /// The records that have yet to be sent to the peers.
     pub(crate) unshared: BTreeSet<RunRecord>,
+    pub(crate) facts: FactExchange,
+    pub(crate) clients: ClientExchange,
+    pub(crate) findings: OpenFindings,
+    pub(crate) schedule: CheckSchedule,
+    pub(crate) routes: BTreeMap<GroupId, RouteEvidence>,
+    /// The tests for cached ARP replies, by interface.
+    pub(crate) arp: BTreeMap<String, SuppressionProgress>,
+    /// The time of the last split brain that a peer has reported for each group. Each report is sent twice, and
+    /// the repeat must not undo a `systole cleanup`.
+    pub(crate) reported_split_brains: BTreeMap<GroupId, u64>,
+    /// The safeguard that has recovered since a failover was last possible.
+    pub(crate) recovered: Option<String>,
+    pub(crate) incidents: IncidentTracker,
+    /// The state of the client's request to each interrupted group, by its key.
+    pub(crate) answers: BTreeMap<String, ClientAnswer>,
     pub(crate) saved: SavedEvidence,
+    pub(crate) events: VecDeque<ObserverEvent>,
+    pub(crate) messages: VecDeque<(NodeName, ObserverMessage)>,
 }
 
 impl Observer {
-    /// Starts without groups. The `random` number keeps results that were meant for an earlier daemon from
-    /// counting.
-    pub fn new(settings: ObserverSettings, saved: SavedEvidence, random: u64) -> Observer {
+    /// Starts without groups, and with the evidence of the previous daemon.
+    pub fn new(settings: ObserverSettings, saved: SavedEvidence, origin: DaemonOrigin) -> Observer {
+        let DaemonOrigin {
+            wall_ms,
+            start,
+            random,
+            new_groups,
+            findings,
+            timing,
+        } = origin;
+        let names = IncidentNames {
+            me: settings.me.clone(),
+            labels: BTreeMap::new(),
+        };
+        let (log, open) = match saved.incidents.clone() {
+            Some(SavedIncidents { log, open }) => (log, open),
+            None => (
+                IncidentLog {
+                    since_ms: wall_ms,
+                    records: Vec::new(),
+                },
+                Vec::new(),
+            ),
+        };
+
         Observer {
             settings,
             now: Moment::default(),
-            today: 0,
+            wall_ms,
+            today: wall_ms / DAY_MS,
             round: 0,
             last_run: random,
             groups: BTreeMap::new(),
@@ -59,13 +146,61 @@ impl Observer {
             comparisons: BTreeMap::new(),
             peer_facts: BTreeMap::new(),
             unshared: BTreeSet::new(),
+            facts: FactExchange::default(),
+            clients: ClientExchange::default(),
+            findings: OpenFindings::new(findings, &saved.findings),
+            schedule: CheckSchedule::default(),
+            routes: BTreeMap::new(),
+            arp: BTreeMap::new(),
+            reported_split_brains: BTreeMap::new(),
+            recovered: None,
+            incidents: IncidentTracker::new(names, timing, wall_ms, log, open, start)
+                .with_new_groups(new_groups),
+            answers: BTreeMap::new(),
             saved,
+            events: VecDeque::new(),
+            messages: VecDeque::new(),
         }
+    }
+
+    /// Returns the next event, if there is one.
+    pub fn poll_event(&mut self) -> Option<ObserverEvent> {
+        self.events.pop_front()
+    }
+
+    /// Returns the next message to send, with its receiver.
+    pub fn poll_message(&mut self) -> Option<(NodeName, ObserverMessage)> {
+        self.messages.pop_front()
+    }
+
+    /// Records the beginning of a job of the supervisor.
+    pub fn job_begun(&mut self, job: &Job) {
+        // An announcement runs beside the group's job.
+        if job.kind != JobKind::Announce
+            && let Some(group) = self.groups.get_mut(&job.group)
+        {
+            group.state.job = Some(job.id);
+            self.follow_job(job);
+        }
+    }
+
+    /// Records the end of a job.
+    pub fn job_done(&mut self, group: GroupId, job: JobId) {
+        if let Some(group) = self.groups.get_mut(&group) {
+            group.state.job.take_if(|running| *running == job);
+        }
+    }
+
+    /// Handles `systole cleanup` on this node, for one group or for all. What is still wrong is found again.
+    pub fn clean_up(&mut self, group: Option<GroupId>) {
+        self.forget_inventories(group);
+        self.resolve_inherited(group);
     }
 
     /// Sets the time of the following calls. `wall_ms` counts from 1970.
     pub fn set_time(&mut self, now: Moment, wall_ms: u64) {
         self.now = now;
+        self.wall_ms = wall_ms;
         self.today = wall_ms / DAY_MS;
     }
 
@@ -93,19 +228,6 @@ impl Observer {
         }
     }
 
-    /// Handles the facts of a peer. One that wants a reply has just started, and may lack records.
-    pub fn receive_facts(&mut self, from: NodeName, facts: NodeFacts) {
-        if facts.wants_reply {
-            self.share_all_runs();
-        }
-        self.peer_facts.insert(from, facts);
-    }
-
-    /// Returns the last facts of each peer that has sent any.
-    pub fn peer_facts(&self) -> &BTreeMap<NodeName, NodeFacts> {
-        &self.peer_facts
-    }
-
     /// Returns whether a peer probes on request, and takes part in comparing inventories.
     pub fn observes(&self, peer: &NodeName) -> bool {
         self.peer_facts
@@ -114,7 +236,7 @@ impl Observer {
     }
 
     /// Stops probing the ports that a reload of the group's web server has closed.
-    pub fn set_closed_ports(&mut self, group: GroupId, closed: &BTreeSet<u16>) {
+    pub(crate) fn set_closed_ports(&mut self, group: GroupId, closed: &BTreeSet<u16>) {
         for address in self.addresses.values_mut().filter(|it| it.group == group) {
             address.set_closed_ports(closed.clone());
         }
@@ -132,6 +254,8 @@ impl Observer {
             };
             forgotten |= is_meant && address.forget_unreachable();
         }
+        forgotten |= self.resolve_unprobed(group);
+        self.report();
         forgotten
     }
 }

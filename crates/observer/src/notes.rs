@@ -22,6 +22,10 @@ impl Observer {
         let mut notes = ClusterNotes::default();
         self.add_inventory_notes(status, &mut notes);
         self.add_peer_notes(status, &mut notes);
+        self.add_queue_notes(&mut notes);
+        for text in self.routes.values().flat_map(|route| &route.unverified) {
+            notes.add(UnverifiedKind::Route, text);
+        }
 
         let mut probed = BTreeSet::new();
         for address in self.addresses.values() {

@@ -1,68 +1,73 @@
 //! Derives the findings and outages from the results of the service probe.
 
-use crate::Observer;
-use crate::address::Outage;
+use crate::incidents::InterruptionKind;
 use crate::saved::StoredProbe;
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
-use systole_protocol::{Finding, FindingKey, FindingKind, ProbedAddress, RunEvidence};
+use crate::{Observer, ObserverEvent};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use systole_protocol::{FindingKey, FindingKind, ProbedAddress, RunEvidence};
 use systole_types::GroupId;
 use systole_types::readiness::{SafeguardCheck, SafeguardHealth};
 
-/// What the service probe knows.
-#[derive(Debug, Default)]
-pub struct ProbeReport {
-    /// All findings, except those behind a route.
-    pub findings: Vec<Finding>,
-    /// The outages that have ended since the last report.
-    pub outages: Vec<Outage>,
-    pub routes: BTreeMap<GroupId, PortResults>,
-    /// The groups that a probe has reached through their route.
-    pub reached_routes: BTreeSet<GroupId>,
-}
-
-/// What the service probe has found behind one route.
-#[derive(Debug, Default)]
-pub struct PortResults {
-    /// The first failure of any port.
-    pub problem: Option<String>,
-    /// This node's addresses at which the witness reaches no port any more.
-    pub dead_addresses: Vec<IpAddr>,
-}
-
 impl Observer {
-    /// Draws the conclusions from the results so far, and updates the saved evidence.
-    pub fn report(&mut self) -> ProbeReport {
+    /// Draws the conclusions from the probes so far, and updates the saved evidence.
+    pub fn report(&mut self) {
         self.record_reached();
         self.save_ports();
+        self.report_outages();
 
-        let me = &self.settings.me;
-        let mut report = ProbeReport::default();
-        for (id, address) in &mut self.addresses {
-            report
-                .outages
-                .extend(address.take_outage(self.now, me, self.settings.round));
-            if address.route.is_none() {
-                if let Some(text) = address.problem() {
-                    report
-                        .findings
-                        .push(address.finding(FindingKind::ServiceProbe.of(id.ip), text));
-                }
-                continue;
-            }
-
-            let results = report.routes.entry(address.group).or_default();
-            if results.problem.is_none() {
-                results.problem = address.route_problem(me, self.settings.route_grace);
-            }
-            if address.is_dead_for_witness() {
-                results.dead_addresses.extend(address.ip_on(me));
-            }
-            if address.counts() || !address.witnessed().is_empty() {
-                report.reached_routes.insert(address.group);
+        let mut results = Vec::new();
+        for address in self.addresses.values().filter(|it| it.route.is_none()) {
+            let about = FindingKind::ServiceProbe.of(address.id.ip);
+            if let Some(text) = address.problem() {
+                results.push((about.clone(), Some(address.finding(about, text))));
+            } else if address.has_no_open_question() {
+                results.push((about, None));
             }
         }
-        report
+        for (about, finding) in results {
+            self.set_finding(about, finding);
+        }
+
+        self.report_route_probes();
+        self.share_clients();
+    }
+
+    fn report_outages(&mut self) {
+        for address in self.addresses.values_mut() {
+            let ended = address.take_outage(self.now, &self.settings.me, self.settings.round);
+            if let Some(outage) = address.open_outage(self.now) {
+                // A restart or a move may end it, and must then know when it began.
+                self.incidents.record_interruption(
+                    self.wall_ms,
+                    &outage.as_interruption(InterruptionKind::Unanswered),
+                );
+            }
+            if let Some(outage) = ended {
+                self.incidents.record_interruption(
+                    self.wall_ms,
+                    &outage.as_interruption(InterruptionKind::Unreachable),
+                );
+                self.events.push_back(ObserverEvent::OutageEnded(outage));
+            }
+        }
+    }
+
+    /// Ends the findings of one group, or of all, that no probe has repeated since a move or a restart. Returns
+    /// whether there were any.
+    pub(crate) fn resolve_unprobed(&mut self, group: Option<GroupId>) -> bool {
+        let mut keys = Vec::new();
+        for address in self.addresses.values() {
+            let about = FindingKind::ServiceProbe.of(address.id.ip);
+            let is_meant = group.is_none_or(|group| group == address.group);
+            if is_meant && address.problem().is_none() && self.findings.get(&about).is_some() {
+                keys.push(about);
+            }
+        }
+        for key in &keys {
+            self.resolve_finding(key);
+        }
+        !keys.is_empty()
     }
 
     /// Records each group all of whose known ports answer the probe.
@@ -98,7 +103,7 @@ impl Observer {
     }
 
     /// Returns the keys of the findings that a report can have.
-    pub fn subjects(&self) -> impl Iterator<Item = FindingKey> {
+    pub(crate) fn probe_subjects(&self) -> impl Iterator<Item = FindingKey> {
         let local = self.addresses.values().filter(|it| it.route.is_none());
         local.map(|address| FindingKind::ServiceProbe.of(address.id.ip))
     }

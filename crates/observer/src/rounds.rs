@@ -32,7 +32,7 @@ const LIFETIME_PROBES: u32 = 3;
 const YOUNG: Duration = Duration::from_secs(10);
 
 /// A probe that this standby is to send.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct DueProbe<'a> {
     pub address: AddressKey,
     pub active: &'a NodeStatus,
@@ -42,7 +42,7 @@ pub struct DueProbe<'a> {
 }
 
 /// An address on this node whose listening ports are to be found.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct DueListing {
     pub address: AddressKey,
     pub group: GroupId,
@@ -51,10 +51,11 @@ pub struct DueListing {
     pub is_after_start: bool,
     /// The ports that have answered before.
     pub known: BTreeSet<u16>,
+    is_maintained: bool,
 }
 
 /// A probe that the witness is to send.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct WitnessProbe {
     pub address: AddressKey,
     pub ip: IpAddr,
@@ -63,7 +64,7 @@ pub struct WitnessProbe {
 }
 
 /// A port on this node that has refused connections since its group moved here.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct BrokenPort {
     pub at: SocketAddr,
     pub worked_on: NodeName,
@@ -99,15 +100,26 @@ impl Observer {
         let mut services = BTreeMap::new();
         for group in &status.groups {
             let service = steady_service(group, status);
-            if let Some((active, _)) = service {
+            if let Some((active, _)) = service
+                && !is_maintained(group, status)
+            {
                 self.record_run(group.group, active, RunEvidence::Started);
             }
             services.insert(group.group, service);
         }
 
+        self.follow_starts(status);
+        self.repeat_clients();
+        self.report_all_clear(status);
+
+        let is_alone = status
+            .nodes
+            .iter()
+            .all(|node| node.me || node.state == NodeState::Dead);
         let lifetime = self.result_lifetime();
         for address in self.addresses.values_mut() {
             if let Some(service) = services.get(&address.group) {
+                address.is_alone = is_alone;
                 address.follow(*service, &mut self.last_run);
                 address.expire(self.now, lifetime, |prober| {
                     online_node(status, prober).is_some()
@@ -196,7 +208,7 @@ impl Observer {
     }
 
     /// Returns the addresses on this node whose ports are to be listed in this round.
-    pub fn due_listings(&self) -> Vec<DueListing> {
+    pub fn due_listings(&self, status: &ClusterStatus) -> Vec<DueListing> {
         let me = &self.settings.me;
         let mut listings = Vec::new();
         for address in self.due(|active| active == me) {
@@ -207,6 +219,7 @@ impl Observer {
                     ip,
                     is_after_start: address.due == 0,
                     known: address.proven_ports().collect(),
+                    is_maintained: status.is_in_maintenance(&address.key),
                 });
             }
         }
@@ -217,10 +230,17 @@ impl Observer {
     pub fn record_listing(
         &mut self,
         listing: &DueListing,
-        tcp: BTreeSet<u16>,
-        udp: BTreeSet<u16>,
+        mut tcp: BTreeSet<u16>,
+        mut udp: BTreeSet<u16>,
     ) -> Option<ProbeMessage> {
         let address = self.addresses.get_mut(&listing.address)?;
+        // What an operator opens during maintenance may be gone afterwards.
+        if listing.is_maintained {
+            let targets = address.targets();
+            tcp.retain(|port| targets.contains(&ServiceTarget::Port(*port)));
+            udp.retain(|port| address.udp_ports().any(|known| known == *port));
+        }
+
         let is_unsettled =
             address.run.as_ref()?.length < YOUNG || !address.broken_by_move().is_empty();
         let rounds = if is_unsettled { 1 } else { HEALTHY_ROUNDS };
@@ -231,7 +251,8 @@ impl Observer {
     /// Returns the ports that the last move has broken. The supervisor decides whether that fails the start.
     pub fn broken_ports(&self, listing: &DueListing) -> Vec<BrokenPort> {
         let mut ports = Vec::new();
-        if let Some(address) = self.addresses.get(&listing.address)
+        if !listing.is_maintained
+            && let Some(address) = self.addresses.get(&listing.address)
             && let Some(run) = &address.run
         {
             for (port, worked_on) in address.broken_by_move() {
@@ -312,13 +333,13 @@ pub fn is_maintained(group: &GroupStatus, status: &ClusterStatus) -> bool {
         .is_some_and(|pause| pause.groups.is_empty() || pause.groups.contains(&group.key))
 }
 
-/// Returns the group's active node and how long the group has run there. Returns `None` in
-/// maintenance, or without exactly one active node.
+/// Returns the group's active node and how long the group has run there. Returns `None` without
+/// exactly one active node.
 pub fn steady_service<'a>(
     group: &'a GroupStatus,
     status: &ClusterStatus,
 ) -> Option<(&'a NodeName, Duration)> {
-    if group.active_nodes.len() != 1 || is_maintained(group, status) {
+    if group.active_nodes.len() != 1 {
         return None;
     }
     let period = group.period.as_ref()?;

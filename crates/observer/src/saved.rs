@@ -1,10 +1,14 @@
-//! The evidence that outlives the daemon. Each part has a released format, and so a file of its own.
+//! The evidence that outlives the daemon. Most parts have a released format, so each has a file of its own.
 
+use crate::incidents::incident::Incident;
 use crate::inventory::{NodeSetup, PeerMounts};
+use crate::split_brain::PastSplitBrain;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use systole_protocol::RunEvidence;
+use systole_protocol::incident::IncidentLog;
+use systole_protocol::web::SiteId;
+use systole_protocol::{Finding, RunEvidence};
 use systole_types::readiness::service::ProvenTargets;
 use systole_types::{GroupId, NodeName};
 
@@ -19,16 +23,27 @@ pub struct SavedEvidence {
     pub setups: BTreeMap<GroupId, NodeSetup>,
     /// The mounts that each group has used on a peer.
     pub mounts: BTreeMap<GroupId, PeerMounts>,
+    /// The findings of the checks and probes, as they were first reported.
+    pub findings: Vec<Finding>,
+    /// The sites that have answered without a server error, on any node. Only their 5xx answers are reported.
+    pub good_sites: BTreeMap<GroupId, BTreeSet<SiteId>>,
+    /// The split brains that no operator has acknowledged.
+    pub split_brains: BTreeMap<GroupId, PastSplitBrain>,
+    /// `None` before the first status that any daemon has observed.
+    pub incidents: Option<SavedIncidents>,
+}
+
+/// The log for the status page, and the open incidents that matter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SavedIncidents {
+    pub log: IncidentLog,
+    pub open: Vec<Incident>,
 }
 
 /// What is stored for one service address: a hash of its group's resources, the targets that have
 /// answered a probe, and whether the address has ever answered this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredProbe(
-    pub(crate) GroupId,
-    pub(crate) ProvenTargets,
-    #[serde(default)] pub(crate) bool,
-);
+pub struct StoredProbe(pub GroupId, pub ProvenTargets, #[serde(default)] pub bool);
 
 /// The hash of a group's resources, a node, and the evidence from there.
 pub type RunRecord = (GroupId, NodeName, RunEvidence);

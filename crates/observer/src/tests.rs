@@ -2,9 +2,12 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod checks;
+mod clients;
+mod findings;
 mod inventory;
 mod pair;
 mod probes;
+mod queues;
 mod random;
 mod runs;
 

@@ -5,8 +5,10 @@ use crate::detail::{
 };
 use crate::finding_key::{FindingKey, FindingKind, is_acceptable, is_listed};
 use crate::probe::IpFamily;
+use crate::time::LocalTimestamp;
 use serde::{Deserialize, Serialize};
 use systole_config::suggest::nearest;
+use systole_types::NodeName;
 
 /// An ongoing problem. It appears in `status`, on the status page, in the metrics and in
 /// notifications.
@@ -50,6 +52,22 @@ impl Finding {
             accepted: false,
             detail: None,
         }
+    }
+
+    /// Creates the finding of a split brain that ended at the Unix time `at_ms`.
+    pub fn of_split_brain(groups: &str, [me, peer]: [&NodeName; 2], at_ms: u64) -> Finding {
+        let end = LocalTimestamp::at(at_ms);
+        let (date, time) = (end.date(), end.time());
+        let text = format!(
+            "a split brain ended on {date} at {time}: {groups} ran on both {me} and {peer}. Compare the data that each has \
+             written, then run: systole cleanup"
+        );
+        Finding::new(FindingKind::SplitBrain, text)
+    }
+
+    /// Returns whether the finding says that `systole apply`, `init` or `join` is at work.
+    pub fn is_change_in_progress(&self) -> bool {
+        self.remark && self.about.kind == FindingKind::OpenChange
     }
 
     /// Returns the short key for `#@ accept` and for heartbeats, such as `service-preflight:nginx`.

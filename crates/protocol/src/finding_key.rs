@@ -109,6 +109,7 @@ finding_kinds! {
     SecondaryDns => "name servers of {}", "name servers of {}";
     Forwarding => "forwarding of {}", "forwarding of {}";
     NodeCheck => "node check {}", "node check {}";
+    Preference => "preference of {}", "`prefers=` checks of {}";
     GroupHook => "hook of {}", "hook of {}";
     Recipients => "recipients of {}", "notification recipients of {}";
     Keepalived => "keepalived", "conflict with keepalived";

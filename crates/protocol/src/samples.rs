@@ -89,6 +89,8 @@ fn group() -> GroupStatus {
         partition: None,
         network: None,
         only_on: Vec::new(),
+        clients: None,
+        accepts_preference: false,
         home: name("alpha"),
         active_nodes: vec![name("alpha")],
         elsewhere: None,

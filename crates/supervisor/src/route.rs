@@ -5,6 +5,7 @@
 
 pub mod budget;
 pub mod publication;
+pub mod repair;
 #[cfg(test)]
 mod tests;
 

@@ -14,6 +14,7 @@ mod route;
 mod socket;
 mod source_route;
 mod tables;
+mod unix_queues;
 mod watch;
 
 pub use address::{AddOutcome, AssignedAddress, FOREVER, InterfaceAddress, RemoveOutcome};
@@ -22,6 +23,7 @@ pub use listeners::{WaitingConnection, tcp_listeners, tcp_owner, waiting_connect
 pub use next_hop::NextHop;
 pub use source_route::SourceRoute;
 pub use tables::NftTables;
+pub use unix_queues::{UnixQueue, unix_queues};
 pub use watch::{KernelEvent, NetlinkWatch, events};
 
 use rustix::io::Errno;

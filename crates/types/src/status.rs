@@ -336,6 +336,24 @@ pub struct GroupStatus {
     /// carrier.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfit: Vec<(NodeName, Fitness)>,
+    /// What is known of the clients, if the state of the services would suggest otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clients: Option<ClientService>,
+    /// `#@ accept` covers the failures of its `prefers=` checks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_preference: bool,
+}
+
+/// Whether a group's clients are served, by probes and requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", tag = "state")]
+pub enum ClientService {
+    /// A member is starting, but requests have succeeded for this long.
+    Served { for_ms: u64 },
+    /// The group runs, but none of its ports answers.
+    Unserved,
+    /// A change has reached only some nodes, so a peer may serve the group under another key.
+    Changing,
 }
 
 impl GroupStatus {
@@ -347,7 +365,9 @@ impl GroupStatus {
     /// Returns the nodes that actually serve the group, leaving out those where it is starting,
     /// failed, suspended or blocked. `me` is the node that produced this status.
     pub fn serving(&self, me: &NodeName) -> impl Iterator<Item = &NodeName> {
-        let well_here = !matches!(self.here, ClaimState::Starting | ClaimState::Blocked)
+        let is_served = matches!(self.clients, Some(ClientService::Served { .. }));
+        let well_here = (is_served
+            || !matches!(self.here, ClaimState::Starting | ClaimState::Blocked))
             && self.left_failed.is_none();
         let well_here = well_here
             && self
@@ -364,7 +384,7 @@ impl GroupStatus {
         self.active_nodes
             .iter()
             .filter(well)
-            .filter(|node| !self.starting.contains(node))
+            .filter(move |node| is_served || !self.starting.contains(node))
     }
 }
 

@@ -31,6 +31,7 @@ pub const ACCEPTABLE_FINDINGS: &[&str] = &[
     "no-groups",
     "notifications",
     "occupied-port",
+    "preference",
     "proxy-arp",
     "public-probe",
     "realtime",

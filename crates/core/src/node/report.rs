@@ -178,6 +178,8 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         partition: None,
         network: None,
         only_on: Vec::new(),
+        clients: None,
+        accepts_preference: false,
         failure: None,
         here: group.claim_state(),
         fitness: cluster.fitness(index),

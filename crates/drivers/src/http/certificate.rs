@@ -3,7 +3,6 @@
 use der::asn1::{AnyRef, BitStringRef, GeneralizedTime, UtcTime};
 use der::{Decode as _, Reader as _, SliceReader, Tag, Tagged as _};
 use rustls_pki_types::CertificateDer;
-use systole_protocol::web::CertificateFault;
 
 // Encoded object identifiers from RFC 5280.
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];

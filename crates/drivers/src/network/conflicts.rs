@@ -12,7 +12,7 @@ use super::sockets::ReadReadiness;
 use super::wire::arp_socket::{ArpSocket, ProbeSent};
 use super::wire::rate_limit::ProbePriority;
 use crate::network::service_addresses::ServiceAddresses;
-use crate::reports::{FindingSource, TaskReport};
+use crate::reports::TaskReport;
 use crate::task::{Locked, Task};
 use crate::tick;
 use claims::ConflictTracker;
@@ -20,6 +20,7 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::task::Poll;
 use std::time::{Duration, Instant};
+use systole_observer::findings::FindingSource;
 use systole_protocol::{FindingDetail, FindingKind};
 
 /// The interval in seconds for rereading the interfaces, which may change even while the service

@@ -27,16 +27,29 @@ use crate::task::BlockingWorker;
 use machine::MachineView;
 use packages::PackageCache;
 use sources::{CollectionScope, ServiceSources};
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 use systole_observer::inventory::GroupInventory;
+use systole_observer::schedule::comparison::FileStamps;
 
 /// The time after which a disk or a network mount counts as hung.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The time for which the quick checks wait for the state of files.
+const STAMP_TIMEOUT: Duration = Duration::from_secs(1);
+/// These change when a unit is masked or overridden, and when a package is changed.
+const ALWAYS_STAMPED: [&str; 2] = ["/etc/systemd/system", "/var/lib/dpkg/status"];
+
 /// Takes and compares the inventories of all groups of this node.
 #[derive(Debug, Default)]
-pub struct Inspector(BlockingWorker<PackageCache>);
+pub struct Inspector {
+    worker: BlockingWorker<PackageCache>,
+    /// Has its own thread, because the quick checks must not wait for an inventory.
+    stamper: BlockingWorker<()>,
+}
 
 /// Files could not be examined in time.
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +62,24 @@ pub fn applies_to(agent: &ServiceAgent) -> bool {
 }
 
 impl Inspector {
+    /// Returns a number for each file that changes when the file does, or `None` if a file system hangs.
+    pub async fn stamp(&self, mut files: BTreeSet<PathBuf>) -> Option<FileStamps> {
+        files.extend(ALWAYS_STAMPED.map(PathBuf::from));
+        let work = move |(): &mut ()| {
+            let mut stamps = FileStamps::new();
+            for file in files {
+                let mut hasher = DefaultHasher::new();
+                match file.metadata() {
+                    Ok(found) => (found.ino(), found.ctime(), found.ctime_nsec()).hash(&mut hasher),
+                    Err(error) => error.kind().hash(&mut hasher),
+                }
+                stamps.insert(file, hasher.finish());
+            }
+            stamps
+        };
+        self.stamper.run(STAMP_TIMEOUT, work).await
+    }
+
     /// Takes the inventory of a group that runs here. It leaves out what lies on `moving_disks`. Files that
     /// not everybody may read get a digest only if the messages between the nodes are encrypted.
     ///
@@ -85,7 +116,11 @@ impl Inspector {
             }
             GroupInventory { services }
         };
-        let mut inventory = self.0.run(TIMEOUT, work).await.ok_or(InventoryTimeout)?;
+        let mut inventory = self
+            .worker
+            .run(TIMEOUT, work)
+            .await
+            .ok_or(InventoryTimeout)?;
 
         for service in &mut inventory.services {
             service.backends = backends::reached(&service.backends).await;
@@ -121,6 +156,6 @@ impl Inspector {
             }
             comparisons
         };
-        self.0.run(limit, work).await.ok_or(InventoryTimeout)
+        self.worker.run(limit, work).await.ok_or(InventoryTimeout)
     }
 }

@@ -3,11 +3,10 @@
 use crate::services::web::request::send_request;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
+use systole_observer::moves::WEB_REQUESTS_MAX;
 use systole_protocol::web::{Answer, ClientRequest};
 use systole_types::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
 
-/// The most web ports of one address that get a request in a move.
-pub const WEB_REQUESTS_MAX: usize = 2;
 /// A page that takes longer proves nothing.
 const TIMEOUT: Duration = Duration::from_millis(700);
 const TOO_MANY_REQUESTS: u16 = 429;

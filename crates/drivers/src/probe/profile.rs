@@ -10,7 +10,6 @@ use crate::services::ports::ListeningSockets;
 use crate::services::web::backends;
 use crate::services::web::discovery::WebServer;
 use crate::services::web::observation::{OtherSites, observe, observe_detecting_tls};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use systole_protocol::web::{Answer, GroupProfile, LocalBackend, ServiceProfile};
 use tokio::task::JoinSet;

@@ -1,7 +1,8 @@
 //! Reports the state of individual services for `status`: slow to start or stop, not monitored, or
 //! degraded.
 
-use crate::reports::{FindingSource, TaskReport};
+use crate::reports::TaskReport;
+use systole_observer::findings::FindingSource;
 use systole_protocol::{FindingDetail, ServiceFinding, ServiceState};
 use systole_types::GroupId;
 use tokio::sync::mpsc::UnboundedSender;

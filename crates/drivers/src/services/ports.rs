@@ -406,6 +406,26 @@ pub(crate) fn processes_by_service(
     by_service
 }
 
+/// Returns the files and sockets that each service has open, by its word in haresources.
+pub async fn open_files_by_service(
+    group: &GroupServices<'_>,
+) -> BTreeMap<String, BTreeSet<String>> {
+    let services = RunningService::all_of(group);
+    let search = move || {
+        let mut by_service = BTreeMap::new();
+        for (word, processes) in processes_by_service(&services) {
+            let files = processes
+                .iter()
+                .flat_map(|it| listening::open_files(it.pid));
+            by_service.insert(word, files.collect());
+        }
+        by_service
+    };
+    tokio::task::spawn_blocking(search)
+        .await
+        .unwrap_or_default()
+}
+
 fn owners(services: &[RunningService], holders: &[&CandidateProcess]) -> BTreeSet<String> {
     let evidence = |service: &RunningService| {
         holders

@@ -3,33 +3,23 @@
 //! node whether it received it.
 
 use crate::peer_messages::{PeerMessage, PeerSender};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::shared_observer::SharedObserver;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
 use systole_config::{Configuration, Resource};
 use systole_drivers::network::arp_test::{AnsweredRequest, RequestListeners};
 use systole_drivers::network::{AddressSegment, NetworkSnapshot, arp_test, kernel};
-use systole_drivers::reports::{FindingOrigin, TaskReport};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::task::Task;
 use systole_drivers::tick;
-use systole_protocol::{Finding, FindingKind};
-use systole_types::readiness::SafeguardHealth;
-use systole_types::readiness::evidence::{Evidence, Thresholds};
 use systole_types::{ArpProbeMode, ArpTest, Input, NetworkResponse, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// Seconds between two tests of a network.
-const PERIOD_S: u32 = 15;
-/// After a start or a group move, up to this many tests for cached ARP replies run a second apart,
-/// until one has a result.
-const QUICK_TRIES: u32 = 5;
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many consecutive ARP requests the active node must miss before a cache is assumed. A full
-/// queue may drop a single one.
-const UNSEEN_IN_A_ROW: u32 = 2;
 /// The active node's report on whether it received the standby's ARP request with this `number`.
 #[derive(Debug, Clone)]
 struct PeerReport {
@@ -55,6 +45,7 @@ impl ArpSuppression {
     pub fn new(
         configuration: &Configuration,
         peers: PeerSender,
+        observer: SharedObserver,
         reports: UnboundedSender<TaskReport>,
     ) -> ArpSuppression {
         let specs = watch::Sender::new(probed_addresses(configuration, &peers));
@@ -63,6 +54,7 @@ impl ArpSuppression {
             specs: Vec::new(),
             peers: peers.clone(),
             peer_reports,
+            observer,
             reports,
             number: 0,
         };
@@ -113,23 +105,13 @@ struct SuppressionTester {
     specs: Vec<AddressSpec>,
     peers: PeerSender,
     peer_reports: watch::Receiver<Option<PeerReport>>,
+    observer: SharedObserver,
     reports: UnboundedSender<TaskReport>,
     number: u32,
 }
 
-/// The progress of the tests for cached ARP replies on one interface.
-#[derive(Default)]
-struct SuppressionProgress {
-    wait_s: u32,
-    without_result: u32,
-    /// A test fails if the active node has not seen the request.
-    tests: Evidence,
-    reported: Option<ArpTest>,
-}
-
 impl SuppressionTester {
     async fn run(mut self, mut configured: watch::Receiver<Vec<AddressSpec>>) {
-        let mut interfaces: BTreeMap<String, SuppressionProgress> = BTreeMap::new();
         loop {
             let is_idle = self.specs.is_empty() && configured.borrow().is_empty();
             if is_idle && configured.changed().await.is_err() {
@@ -142,31 +124,24 @@ impl SuppressionTester {
 
             if self.specs != *configured.borrow() {
                 self.specs.clone_from(&configured.borrow());
-                self.forget_unused(&snapshot, &mut interfaces);
+                self.forget_unused(&snapshot);
             }
             for segment in self.segments(&snapshot) {
-                let progress = interfaces
-                    .entry(segment.interface.name.clone())
-                    .or_default();
-                progress.wait_s = progress.wait_s.saturating_sub(1);
-                if progress.wait_s == 0 {
-                    let result = self.test(&snapshot, segment, progress.without_result).await;
-                    if let Some(result) = progress.note(result) {
-                        self.publish(&interfaces);
-                        let reply = Input::Reply(NetworkResponse::ArpTested(result));
-                        let _ = self.reports.send(TaskReport::Input(reply));
-                    }
+                let interface = segment.interface.name.clone();
+                let Some(attempt) = self.observer.lock().due_arp_test(&interface) else {
+                    continue;
+                };
+                let result = self.test(&snapshot, segment, attempt).await;
+                if let Some(news) = self.observer.lock().record_arp_test(&interface, result) {
+                    let reply = Input::Reply(NetworkResponse::ArpTested(news));
+                    let _ = self.reports.send(TaskReport::Input(reply));
                 }
             }
         }
     }
 
     /// Ends the tests and the findings of the interfaces that have no service address.
-    fn forget_unused(
-        &self,
-        snapshot: &NetworkSnapshot,
-        interfaces: &mut BTreeMap<String, SuppressionProgress>,
-    ) {
+    fn forget_unused(&self, snapshot: &NetworkSnapshot) {
         let mut in_use = BTreeSet::new();
         for spec in &self.specs {
             if let Ok(placement) = snapshot.locate(spec)
@@ -176,8 +151,7 @@ impl SuppressionTester {
             }
         }
 
-        interfaces.retain(|name, _| in_use.contains(name));
-        self.publish(interfaces);
+        self.observer.lock().set_arp_interfaces(&in_use);
     }
 
     /// Returns one segment for each interface whose service addresses are on another node.
@@ -227,54 +201,6 @@ impl SuppressionTester {
             node,
             answered_by,
             cached: !seen,
-        })
-    }
-
-    fn publish(&self, interfaces: &BTreeMap<String, SuppressionProgress>) {
-        let all = interfaces.values().filter_map(SuppressionProgress::finding);
-        let report = TaskReport::Findings(FindingOrigin::ArpSuppression, all.collect());
-        let _ = self.reports.send(report);
-    }
-}
-
-impl SuppressionProgress {
-    fn finding(&self) -> Option<Finding> {
-        let ArpTest {
-            interface, node, ..
-        } = self.reported.as_ref().filter(|test| test.cached)?;
-        let about = FindingKind::ArpSuppression.of(interface);
-        let text = format!(
-            "the network on {interface} answers ARP for {node} from a cache (ARP suppression). ARP therefore \
-             cannot show whether {node} is alive, and a failover waits for deadtime. For a faster failover, \
-             disable ARP suppression on that network"
-        );
-        Some(Finding {
-            remark: true,
-            ..Finding::new(about, text)
-        })
-    }
-
-    /// Schedules the next test. Returns the result if it is certain and new.
-    fn note(&mut self, result: Option<ArpTest>) -> Option<ArpTest> {
-        let Some(result) = result else {
-            self.without_result = self.without_result.wrapping_add(1);
-            self.wait_s = if self.without_result < QUICK_TRIES {
-                1
-            } else {
-                PERIOD_S
-            };
-            return None;
-        };
-        self.without_result = 0;
-        let seen = if result.cached { Err(()) } else { Ok(()) };
-        let thresholds = Thresholds {
-            fall: UNSEEN_IN_A_ROW,
-            rise: 1,
-        };
-        let is_certain = self.tests.record(seen, thresholds) != SafeguardHealth::Unknown;
-        self.wait_s = if is_certain { PERIOD_S } else { 1 };
-        Some(result).filter(|result| {
-            is_certain && self.reported.replace(result.clone()).as_ref() != Some(result)
         })
     }
 }

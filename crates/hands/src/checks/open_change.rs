@@ -1,6 +1,6 @@
 //! Shows an open transaction of `systole apply`, `init` or `join` in the status.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use systole_drivers::reports::TaskReport;
 use systole_drivers::tick;
 use systole_host::state::change::{self, ChangeState, OpenChange};
@@ -9,21 +9,18 @@ use tokio::sync::mpsc::UnboundedSender;
 
 /// Polls the run directory, which is in memory, until the process exits.
 pub async fn watch(run_dir: PathBuf, reports: UnboundedSender<TaskReport>) {
-    let mut reported = None;
-    loop {
-        let current = match change::read(&run_dir) {
-            Ok(change) => change.map(finding),
-            Err(error) => Some(Finding::new(FindingKind::OpenChange, error.to_string())),
-        };
-        if current != reported {
-            let _ = reports.send(TaskReport::finding(
-                FindingKind::OpenChange,
-                current.clone(),
-            ));
-            reported = current;
-        }
+    while reports.send(report(&run_dir)).is_ok() {
         tick::next().await;
     }
+}
+
+/// Looks for an open transaction once.
+pub fn report(run_dir: &Path) -> TaskReport {
+    let found = match change::read(run_dir) {
+        Ok(change) => change.map(finding),
+        Err(error) => Some(Finding::new(FindingKind::OpenChange, error.to_string())),
+    };
+    TaskReport::finding(FindingKind::OpenChange, found)
 }
 
 fn finding(change: OpenChange) -> Finding {

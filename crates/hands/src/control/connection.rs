@@ -1,6 +1,7 @@
 //! Serves one connection of the control socket.
 
 use super::ControlContext;
+use crate::shared_observer::SharedObserver;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -11,8 +12,8 @@ use systole_protocol::decision::GroupDecisions;
 use systole_protocol::level::{LevelFaults, ProtectionLevel};
 use systole_protocol::time::ms;
 use systole_protocol::{
-    ControlReply, ControlRequest, ControlResponse, HandsRequest, REQUEST_MAX, RequestKind,
-    parse_request, refused, resolve_group,
+    ControlReply, ControlRequest, ControlResponse, HandsRequest, NodeFindings, REQUEST_MAX,
+    RequestKind, parse_request, refused, resolve_group,
 };
 use systole_types::{ClusterRequest, ClusterResponse, MoveRequest};
 use tokio::io::{AsyncWriteExt, BufReader};
@@ -68,14 +69,14 @@ impl ConnectionContext {
             return ControlResponse::from_reply(reply);
         };
         status.safeguards.extend(self.control.fences.checks());
-        status.safeguards.extend(
-            self.control
-                .readiness
-                .iter()
-                .flat_map(|readiness| readiness.checks()),
-        );
+
         self.control.data_figures.add_to(status);
-        let found = self.control.found.borrow().snapshot();
+        let mut found = NodeFindings::default();
+        if let Some(observer) = self.control.observer.as_ref().map(SharedObserver::lock) {
+            observer.complete(status);
+            status.safeguards.extend(observer.safeguards());
+            found = observer.findings();
+        }
         let fences = self.control.fences.statuses();
         let mut level = None;
         let mut services = BTreeMap::new();
@@ -254,9 +255,9 @@ async fn answer(
                 decisions,
                 incidents: control.incidents.as_ref().map(|log| log.borrow().clone()),
                 certificates: control
-                    .readiness
+                    .observer
                     .iter()
-                    .flat_map(|readiness| readiness.profiles.certificates())
+                    .flat_map(|observer| observer.lock().certificates())
                     .collect(),
                 group_aliases: aliases,
                 names,
@@ -289,7 +290,7 @@ async fn answer(
             done("recorded")
         }
         RequestKind::Want(HandsRequest::Probes) => ControlResponse {
-            probes: Some(control.readiness.as_ref()?.probed()),
+            probes: Some(control.observer.as_ref()?.lock().probed()),
             ..done("told")
         },
         // Lines of haresources may hold secrets.

@@ -3,13 +3,14 @@
 
 use super::connection::{self, ConnectionContext};
 use super::{CONNECTIONS, ControlContext, accept, socket};
-use crate::findings::OpenFindings;
+use crate::peer_messages::PeerSender;
+use crate::shared_observer::SharedObserver;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use systole_drivers::reports::FindingSource;
 use systole_drivers::requests::{CachedStatus, HeartRequest};
 use systole_drivers::testing::{LONG, until};
+use systole_observer::findings::FindingSource;
 use systole_protocol::samples::status;
 use systole_protocol::{
     ControlReply, ControlResponse, FindingDetail, PermanentAddress, REQUEST_MAX,
@@ -120,9 +121,11 @@ async fn a_question_reaches_the_loop_and_its_answer_the_client() {
 async fn a_status_tells_which_addresses_do_not_expire_now() {
     let (client, service) = UnixStream::pair().unwrap();
     let (sender, mut requests) = mpsc::channel::<HeartRequest>(1);
-    let found = watch::Sender::new(OpenFindings::default());
+    let startup = crate::tests::startup_message("/nonexistent".as_ref());
+    let peers = PeerSender::of(&startup.configuration.core, mpsc::unbounded_channel().0);
+    let observer = SharedObserver::open(&startup, Vec::new(), peers, mpsc::unbounded_channel().0);
     let control = ControlContext {
-        found: found.subscribe(),
+        observer: Some(observer.clone()),
         ..ControlContext::empty()
     };
     let context = ConnectionContext::new(sender, watch::channel(None).1).with(control);
@@ -134,15 +137,10 @@ async fn a_status_tells_which_addresses_do_not_expire_now() {
         why: "refused".into(),
     };
     for now in [vec![], vec![one], vec![]] {
-        found.send_modify(|findings| {
-            findings.list(
-                FindingSource::Fixed,
-                now.iter()
-                    .cloned()
-                    .map(FindingDetail::PermanentAddress)
-                    .collect(),
-            )
-        });
+        let details = now.iter().cloned().map(FindingDetail::PermanentAddress);
+        observer
+            .lock()
+            .list_details(FindingSource::Fixed, details.collect());
         client.write_all(STATUS.as_bytes()).await.unwrap();
         requests
             .recv()

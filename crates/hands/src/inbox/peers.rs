@@ -22,16 +22,17 @@ impl Inbox {
             }
             Some(PeerMessage::Notified(all)) => self.notifications.delivered_by_peer(&all),
             Some(PeerMessage::Facts(facts)) => self.readiness.receive_facts(from, facts),
+            Some(PeerMessage::Clients(all)) => self.observer.lock().receive_clients(from, all),
             Some(PeerMessage::Route(report)) => self.readiness.routes.receive(from, report),
             Some(PeerMessage::Served(records)) => self.readiness.receive_served(records),
             Some(PeerMessage::Incident(record)) => self.notifications.recorded_by_peer(record),
             Some(PeerMessage::Died) => drop(self.crashed_peers.insert(from, Instant::now())),
             Some(PeerMessage::SplitBrain { group, at_ms }) => {
-                self.split_brains.reported(group, from, at_ms)
+                self.observer.lock().receive_split_brain(group, from, at_ms)
             }
             Some(PeerMessage::Cleanup(group)) => {
-                self.split_brains.clear(group);
-                self.readiness.forget_unreachable(group);
+                self.observer.lock().forget_split_brains(group);
+                self.observer.lock().forget_unreachable(group);
             }
             Some(PeerMessage::InventoryWanted(group)) => {
                 let keys = self.key_reloader.protection();
@@ -48,7 +49,7 @@ impl Inbox {
             }
             Some(PeerMessage::Containers(digest)) => self.readiness.receive_containers(&digest),
             Some(PeerMessage::Probe(messages)) => self.readiness.receive(&from, messages),
-            Some(PeerMessage::Profile(part)) => self.readiness.receive_profile(&from, part),
+            Some(PeerMessage::Profile(part)) => self.readiness.profiles.receive(&from, part),
             Some(PeerMessage::ProfileReceived(number)) => {
                 self.readiness.profiles.delivered(&from, number)
             }

@@ -1,7 +1,7 @@
 //! Passes a configuration that the core has accepted to every component (decision 55).
 
 use super::Inbox;
-use crate::checks::{no_groups, unreplicated};
+use crate::checks::{no_groups, open_change, unreplicated};
 use crate::events::EventFormatter;
 use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
@@ -37,31 +37,25 @@ impl Inbox {
         self.hooks.configure(configuration);
         self.group_hooks.configure(configuration, edited);
         self.peer_exchange.configure(configuration);
-        self.split_brains.configure(configuration);
+
         self.neighbours.configure(configuration);
         self.arp_suppression.configure(configuration);
         self.move_steps.configure(runners);
 
-        let previous_runner = self.readiness.any_runner();
+        // No status may show a half of `systole apply` without knowing of it.
+        self.handle_report(open_change::report(&self.run_dir));
         self.readiness.configure(configuration, runners);
         if let Some(tasks) = &mut self.readiness_tasks {
             tasks.configure(runners);
         }
 
-        for key in self.finding_subjects.replace(self.subjects()) {
-            // All runners share the results of their checks.
-            if let Some(runner) = &previous_runner {
-                runner.standby().forget(&key);
-            }
-            self.resolve_finding(&key);
-        }
+        let subjects = self.subjects();
+        self.observe(|observer| observer.set_subjects(subjects));
         // The messages above need the names of the removed groups.
         self.formatter = EventFormatter::new(configuration);
 
-        self.found
-            .send_modify(|open| open.set_accepted(configuration.accepted.clone()));
         for finding in findings_of(configuration) {
-            self.found(finding);
+            self.observe(|observer| observer.open_finding(finding));
         }
     }
 
@@ -70,7 +64,7 @@ impl Inbox {
     /// The executor itself resolves those of `needs=`, `prefers=`, its monitors and failed changes.
     pub fn subjects(&self) -> BTreeSet<FindingKey> {
         let mut keys = BTreeSet::new();
-        keys.extend(self.readiness.subjects());
+        keys.extend(self.readiness.subjects(&self.configuration.borrow().core));
         keys.extend(self.group_hooks.subjects());
         keys.extend(self.notifications.subjects());
         for finding in findings_of(&self.configuration.borrow()) {

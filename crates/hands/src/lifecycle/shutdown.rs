@@ -5,7 +5,7 @@
 //! calls `systemctl stop` would wait for the daemon while the daemon waits for the script
 //! (decisions/0026).
 
-use crate::readiness::boot::{self, BootState};
+use crate::observe::boot::{self, BootState};
 use rustix::io::FdFlags;
 use std::future::poll_fn;
 use std::pin::Pin;

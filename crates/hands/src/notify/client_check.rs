@@ -1,16 +1,17 @@
 //! Makes the client's request to each group that has just started here, until it succeeds, and waits
 //! for its route. The same request is the evidence for a notification that says "no outage".
 
-use crate::readiness::ProfileExchange;
-use crate::routes::{ClientRoutes, RouteArrival};
+use crate::routes::ClientRoutes;
+use crate::shared_observer::SharedObserver;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_drivers::services::web::observation::observe;
-use systole_drivers::task::{Locked, Task};
-use systole_observer::incidents::outage::{ClientAnswer, server};
+use systole_drivers::task::Task;
+use systole_observer::incidents::outage::ClientAnswer;
+use systole_observer::route::RouteArrival;
 use systole_sys::wait::wall_ms;
+use systole_types::GroupId;
 use systole_types::time::ms;
-use systole_types::{ClusterStatus, GroupId};
 use tokio::time::{Instant, sleep, timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,64 +22,34 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(1);
 const EVIDENCE_GROUPS_MAX: usize = 16;
 
-/// The running checks, by the keys of their groups.
+/// The running requests.
 #[derive(Debug, Default)]
-pub struct ClientChecks(BTreeMap<String, (Locked<ClientAnswer>, Task)>);
+pub struct ClientChecks(BTreeMap<GroupId, Task>);
 
 impl ClientChecks {
-    /// Starts and ends checks as needed, and returns their latest answers.
-    pub fn answers(
-        &mut self,
-        status: &ClusterStatus,
-        profiles: &ProfileExchange,
-        routes: &ClientRoutes,
-        is_interrupted: impl Fn(&str) -> bool,
-    ) -> BTreeMap<String, ClientAnswer> {
-        let mut earlier = std::mem::take(&mut self.0);
-        let mut answers = BTreeMap::new();
-        for group in status
-            .groups
-            .iter()
-            .filter(|group| is_interrupted(&group.key))
-        {
-            if server(group, status) != Some(&status.node)
-                || profiles.client_requests(group.group).is_empty()
-                    && routes.arrival(group.group).is_none()
-            {
-                continue;
-            }
-            let (answer, task) = earlier.remove(&group.key).unwrap_or_else(|| {
-                let answer = Locked::new(ClientAnswer::Pending);
-                (
-                    answer.clone(),
-                    Task::spawn(repeat(
-                        group.group,
-                        profiles.clone(),
-                        routes.clone(),
-                        answer,
-                    )),
-                )
-            });
-            let latest = answer.lock().clone();
-            if matches!(latest, ClientAnswer::Pending | ClientAnswer::Failed(_)) {
-                self.0.insert(group.key.clone(), (answer, task));
-            }
-            answers.insert(group.key.clone(), latest);
+    /// Starts and ends requests as the observer needs them.
+    pub fn follow(&mut self, observer: &SharedObserver, routes: &ClientRoutes) {
+        let awaited = observer.lock().awaited_answers();
+        self.0
+            .retain(|group, task| awaited.contains(group) && task.is_running());
+        for group in awaited {
+            self.0
+                .entry(group)
+                .or_insert_with(|| Task::spawn(repeat(group, observer.clone(), routes.clone())));
         }
-        answers
     }
 }
 
 /// Returns whether each of these groups answers the client's request at this moment.
-pub async fn do_all_answer(groups: &[GroupId], profiles: &ProfileExchange) -> bool {
-    let can_ask = |group: &GroupId| !profiles.client_requests(*group).is_empty();
+pub async fn do_all_answer(groups: &[GroupId], observer: &SharedObserver) -> bool {
+    let can_ask = |group: &GroupId| !observer.lock().client_requests(*group).is_empty();
     if groups.is_empty() || groups.len() > EVIDENCE_GROUPS_MAX || !groups.iter().all(can_ask) {
         return false;
     }
 
     let requests = async {
         for group in groups {
-            if first_failure(*group, profiles).await.is_some() {
+            if first_failure(*group, observer).await.is_some() {
                 return false;
             }
         }
@@ -87,23 +58,20 @@ pub async fn do_all_answer(groups: &[GroupId], profiles: &ProfileExchange) -> bo
     timeout(EVIDENCE_TIMEOUT, requests).await == Ok(true)
 }
 
-async fn repeat(
-    group: GroupId,
-    profiles: ProfileExchange,
-    routes: ClientRoutes,
-    answer: Locked<ClientAnswer>,
-) {
+async fn repeat(group: GroupId, observer: SharedObserver, routes: ClientRoutes) {
     let began = Instant::now();
     // The time that pages take to render is no outage.
     let mut at_ms = wall_ms();
-    while let Some(why) = first_failure(group, &profiles).await {
-        *answer.lock() = ClientAnswer::Failed(why);
+    while let Some(why) = first_failure(group, &observer).await {
+        observer
+            .lock()
+            .record_answer(group, ClientAnswer::Failed(why));
         sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         at_ms = wall_ms();
     }
 
     let good = loop {
-        *answer.lock() = match routes.arrival(group) {
+        let answer = match routes.arrival(group) {
             None => break ClientAnswer::GoodAt(at_ms),
             Some(RouteArrival::Arrived { ttl }) => {
                 break ClientAnswer::RoutedAt {
@@ -114,14 +82,16 @@ async fn repeat(
             Some(RouteArrival::Pending) => ClientAnswer::Pending,
             Some(RouteArrival::Failed(why)) => ClientAnswer::Failed(why),
         };
+        observer.lock().record_answer(group, answer);
         sleep(PAUSE_MIN).await;
         at_ms = wall_ms();
     };
-    *answer.lock() = good;
+    observer.lock().record_answer(group, good);
 }
 
-async fn first_failure(group: GroupId, profiles: &ProfileExchange) -> Option<String> {
-    for request in profiles.client_requests(group) {
+async fn first_failure(group: GroupId, observer: &SharedObserver) -> Option<String> {
+    let requests = observer.lock().client_requests(group);
+    for request in requests {
         if let Some(why) = observe(request, TIMEOUT).await.failure() {
             return Some(why);
         }

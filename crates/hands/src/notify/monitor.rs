@@ -1,47 +1,36 @@
-//! Feeds the incident tracker with statuses and events, saves its state, and composes its
+//! Feeds the observer with statuses while incidents unfold, and composes their
 //! notifications from the latest status.
 
 use super::client_check::{self, ClientChecks};
 use super::compose::{self, Notification, Situation};
-use crate::events::EventFormatter;
-use crate::findings::OpenFindings;
 use crate::peer_messages::{PeerMessage, PeerSender};
 use crate::persist::history::EventHistory;
-use crate::persist::incidents::IncidentFile;
-use crate::readiness::ProfileExchange;
 use crate::routes::ClientRoutes;
-use crate::runner::state_file;
+use crate::shared_observer::SharedObserver;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_config::{Configuration, ResourceChanges, ResourceGroup};
+use systole_config::Configuration;
 use systole_drivers::reports::TaskReport;
 use systole_drivers::requests::HeartRequest;
 use systole_drivers::task::Locked;
 use systole_host::state::change::{self, ChangeState};
-use systole_host::state::restart;
-use systole_host::timer::FixedTimer;
-use systole_observer::incidents::incident::{Incident, IncidentTiming};
-use systole_observer::incidents::tracker::{Currency, DaemonStart, IncidentTracker};
-use systole_observer::incidents::{ReportedEvent, ServiceInterruption, title};
-use systole_protocol::DrillReport;
+use systole_observer::Observer;
+use systole_observer::incidents::incident::Incident;
+use systole_observer::incidents::title;
+use systole_observer::incidents::tracker::Currency;
 use systole_protocol::bridge::StartupMessage;
-use systole_protocol::health::{StatusProblem, VerdictInput, verdict};
-use systole_protocol::incident::{IncidentLog, IncidentRecord};
-use systole_protocol::time::ms;
+use systole_protocol::health::StatusProblem;
+use systole_protocol::incident::IncidentLog;
 use systole_sys::wait::wall_ms;
 use systole_types::{
-    ClusterRequest, ClusterResponse, ClusterSettings, ClusterStatus, Failback, GroupId, NodeName,
+    ClusterRequest, ClusterResponse, ClusterSettings, ClusterStatus, GroupId, NodeName,
 };
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
-const GRACE: FixedTimer = FixedTimer::new("notification-grace", Duration::from_secs(10));
-/// A failing service is retried every ten seconds, and may run briefly each time.
-const SETTLE: FixedTimer = FixedTimer::new("notification-settle", Duration::from_secs(15));
-const HEAD_START: FixedTimer = FixedTimer::new("notification-head-start", Duration::from_secs(15));
 /// The intervals between statuses while nothing happens, and during an incident.
 const IDLE_POLL: Duration = Duration::from_secs(5);
 const BUSY_POLL: Duration = Duration::from_millis(500);
@@ -54,10 +43,10 @@ const STATUS_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct NotifyChannels {
     pub request_sender: Sender<HeartRequest>,
-    pub found: watch::Receiver<OpenFindings>,
+    pub observer: SharedObserver,
     pub others: PeerSender,
     pub history: Arc<EventHistory>,
-    pub profiles: ProfileExchange,
+
     pub routes: ClientRoutes,
     pub reports: UnboundedSender<TaskReport>,
 }
@@ -70,7 +59,7 @@ pub enum Composed {
     Obsolete,
 }
 
-/// The incident tracker with its inputs.
+/// The connection between the incidents and their notifications.
 #[derive(Debug)]
 pub struct IncidentMonitor {
     me: NodeName,
@@ -83,46 +72,24 @@ pub struct IncidentMonitor {
 
 #[derive(Debug)]
 struct MonitorState {
-    tracker: IncidentTracker,
     checks: ClientChecks,
-    file: IncidentFile,
-    /// The ID and the number of notifications of each open incident in the file.
-    saved: Option<Vec<(u64, u32)>>,
     last_status: Option<Box<ClusterStatus>>,
     least_pause: Duration,
     is_finished: bool,
 }
 
 impl IncidentMonitor {
-    /// Continues with the incidents in the state directory.
+    /// Starts without a status.
     pub fn open(startup: &StartupMessage, channels: NotifyChannels) -> IncidentMonitor {
         let core = &startup.configuration.core;
-        let timing = incident_timing(core);
-        let (file, log, open) = IncidentFile::open(startup, wall_ms(), channels.reports.clone());
-        let formatter = EventFormatter::new(&startup.configuration);
-        let start = if restart::is_recent(&startup.run_dir) {
-            DaemonStart::PlannedRestart
-        } else {
-            DaemonStart::Cold
-        };
+        let log = channels.observer.lock().incidents().log.clone();
         IncidentMonitor {
             me: core.me.clone(),
             run_dir: startup.run_dir.clone(),
             channels,
-            log: watch::Sender::new(log.clone()),
+            log: watch::Sender::new(log),
             state: Locked::new(MonitorState {
-                tracker: IncidentTracker::new(
-                    formatter.names(),
-                    timing,
-                    wall_ms(),
-                    log,
-                    open,
-                    start,
-                )
-                .with_new_groups(new_groups(startup)),
                 checks: ClientChecks::default(),
-                file,
-                saved: None,
                 last_status: None,
                 least_pause: least_pause(core),
                 is_finished: false,
@@ -138,54 +105,22 @@ impl IncidentMonitor {
         after: &Configuration,
         edited: &BTreeSet<GroupId>,
     ) {
-        let mut state = self.state.lock();
-        state.least_pause = least_pause(&after.core);
-        state.tracker.configure(
-            EventFormatter::new(after).names(),
-            incident_timing(&after.core),
-        );
+        self.state.lock().least_pause = least_pause(&after.core);
 
         let (before, after) = (group_keys(before), group_keys(after));
         if before != after || !edited.is_empty() {
-            state.tracker.record_reload(wall_ms(), &before, &after);
+            self.channels
+                .observer
+                .lock()
+                .incidents()
+                .record_reload(wall_ms(), &before, &after);
         }
         self.wake.notify_one();
     }
 
-    /// Handles an event, and has the status read soon.
-    pub fn record_event(&self, at_ms: u64, event: &ReportedEvent, text: &str) {
-        self.state.lock().tracker.record_event(at_ms, event, text);
-        self.wake.notify_one();
-    }
-
-    /// Handles a service's interruption, and has the status read soon.
-    pub fn record_interruption(&self, stop: &ServiceInterruption) {
-        self.state
-            .lock()
-            .tracker
-            .record_interruption(wall_ms(), stop);
-        self.wake.notify_one();
-    }
-
-    /// Handles a step of a scheduled drill, and has the status read soon.
-    pub fn record_drill(&self, report: &DrillReport) {
-        self.state.lock().tracker.record_drill(wall_ms(), report);
-        self.wake.notify_one();
-    }
-
-    /// Notes what a peer has delivered.
-    pub fn record_receipts(&self, receipts: &[u32]) {
-        self.state
-            .lock()
-            .tracker
-            .record_receipts(wall_ms(), receipts);
-    }
-
-    /// Adds a peer's record to the log.
-    pub fn adopt(&self, record: IncidentRecord) {
-        let mut state = self.state.lock();
-        state.tracker.log.add(record, wall_ms());
-        state.saved = None;
+    /// Gives the observer an input, and has the status read soon.
+    pub fn record(&self, input: impl FnOnce(&mut Observer)) {
+        input(&mut self.channels.observer.lock());
         self.wake.notify_one();
     }
 
@@ -193,7 +128,8 @@ impl IncidentMonitor {
     pub async fn watch(&self) {
         let is_busy = {
             let state = self.state.lock();
-            state.last_status.is_some() && state.tracker.is_busy(wall_ms())
+            state.last_status.is_some()
+                && self.channels.observer.lock().incidents().is_busy(wall_ms())
         };
         let _ = timeout(
             if is_busy { BUSY_POLL } else { IDLE_POLL },
@@ -217,49 +153,30 @@ impl IncidentMonitor {
             reply,
         };
         self.channels.request_sender.try_send(request).ok()?;
-        let Ok(Ok(ClusterResponse::Status(status))) = timeout(STATUS_WITHIN, answer).await else {
+        let Ok(Ok(ClusterResponse::Status(mut status))) = timeout(STATUS_WITHIN, answer).await
+        else {
             return None;
         };
 
-        let now_ms = wall_ms();
-        let found = self.channels.found.borrow().snapshot();
-        let problems = verdict(VerdictInput::new(&status, &found, now_ms)).problems;
-        let MonitorState {
-            tracker,
-            checks,
-            last_status,
-            ..
-        } = &mut *self.state.lock();
-        let answers = checks.answers(
-            &status,
-            &self.channels.profiles,
-            &self.channels.routes,
-            |key| tracker.is_interrupted(key),
-        );
-        tracker.observe(now_ms, &status, &problems, &answers);
-        self.log.send_replace(tracker.full_log(now_ms));
-        *last_status = Some(status);
+        let mut observer = self.channels.observer.lock();
+        observer.complete(&mut status);
+        let problems = observer.observe(&status);
+        self.log
+            .send_replace(observer.incidents().full_log(wall_ms()));
+        drop(observer);
+
+        let mut state = self.state.lock();
+        state
+            .checks
+            .follow(&self.channels.observer, &self.channels.routes);
+        state.last_status = Some(status);
         Some(problems)
     }
 
     /// Saves and shares what has changed, and returns the incidents that need a notification.
     pub fn take_due(&self) -> Vec<Incident> {
-        let MonitorState {
-            tracker,
-            file,
-            saved,
-            ..
-        } = &mut *self.state.lock();
-        let due = tracker.take_due();
-        let open = tracker.open.iter().filter(|incident| incident.matters());
-        let open = Some(
-            open.map(|incident| (incident.id, incident.notifications))
-                .collect(),
-        );
-        if *saved != open || !due.share.is_empty() {
-            *saved = open;
-            file.save(&tracker.log, &tracker.open);
-        }
+        let due = self.channels.observer.lock().take_due_reports();
+        self.channels.observer.save();
         for record in due.share {
             self.channels
                 .others
@@ -273,7 +190,8 @@ impl IncidentMonitor {
         let do_groups_answer = title::is_harmless(queued) && self.do_groups_answer().await;
         let problems = self.observe().await;
         let state = self.state.lock();
-        let incident = match state.tracker.currency(queued) {
+        let mut observer = self.channels.observer.lock();
+        let incident = match observer.incidents().currency(queued) {
             Currency::Current(incident) => incident,
             Currency::Settling if !state.is_finished => return Composed::Postponed,
             Currency::Settling | Currency::Superseded => return Composed::Obsolete,
@@ -297,14 +215,12 @@ impl IncidentMonitor {
             } => status.groups.iter().map(|it| it.group).collect(),
             _ => return false,
         };
-        client_check::do_all_answer(&groups, &self.channels.profiles).await
+        client_check::do_all_answer(&groups, &self.channels.observer).await
     }
 
     /// Stops observing, and writes the state for the next daemon.
-    pub fn finish(&self, within: Duration) {
+    pub fn finish(&self) {
         let MonitorState {
-            tracker,
-            file,
             last_status,
             is_finished,
             ..
@@ -312,24 +228,12 @@ impl IncidentMonitor {
         if !std::mem::replace(is_finished, true) {
             // `systole leave` keeps the services running.
             let is_leaving = matches!(change::read(&self.run_dir), Ok(Some(open)) if open.state == ChangeState::Leaving);
-            tracker.finish(wall_ms(), last_status.as_deref().filter(|_| !is_leaving));
-            file.save(&tracker.log, &tracker.open);
-            file.close(within);
+            self.channels
+                .observer
+                .lock()
+                .finish(last_status.as_deref().filter(|_| !is_leaving));
+            self.channels.observer.save();
         }
-    }
-}
-
-fn incident_timing(core: &ClusterSettings) -> IncidentTiming {
-    // A failback follows one deadtime after a node's return, and belongs to the same incident.
-    let failback = if core.failback == Failback::Off {
-        Duration::ZERO
-    } else {
-        core.timing.deadtime()
-    };
-    IncidentTiming {
-        grace_ms: ms(GRACE.get()),
-        settle_ms: ms(SETTLE.get() + failback),
-        head_start_ms: ms(HEAD_START.get()),
     }
 }
 
@@ -340,28 +244,4 @@ fn least_pause(core: &ClusterSettings) -> Duration {
 fn group_keys(configuration: &Configuration) -> BTreeSet<String> {
     let groups = configuration.groups.iter();
     groups.map(|group| group.key.clone()).collect()
-}
-
-/// Returns the keys of the groups whose first start interrupts nothing: those that a restart has added,
-/// or has changed without restarting a service. The executor reports an unreadable file.
-fn new_groups(startup: &StartupMessage) -> BTreeSet<String> {
-    let Ok(Some(before)) = state_file::saved_groups(&startup.run_dir) else {
-        return BTreeSet::new();
-    };
-    let groups = &startup.configuration.groups;
-    let starts_only_new = |group: &&ResourceGroup| {
-        group.earlier(&before, groups).is_none_or(|earlier| {
-            let changes = ResourceChanges::between(&earlier.resources, &group.resources);
-            !changes.is_empty()
-                && changes
-                    .ended
-                    .iter()
-                    .all(|ended| ended.restart_cause.is_none())
-        })
-    };
-    groups
-        .iter()
-        .filter(starts_only_new)
-        .map(|group| group.key.clone())
-        .collect()
 }

@@ -1,11 +1,10 @@
-//! The state of one group's route on this node, and the finding that follows from it.
+//! Connects one group's route with the supervisor's rules and the observer's evidence.
 
 mod calls;
 
-use super::location::LocationEvidence;
 use super::policy;
-use super::repair::{RecordRepair, RepairDecision};
 use super::saved::RouteFile;
+use crate::shared_observer::SharedObserver;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -15,13 +14,14 @@ use systole_drivers::client_route::{
     ClientRouteDriver, ClientRouteError, OwnerPolls, cluster_addresses, service_addresses,
 };
 use systole_drivers::process::environment::ScriptEnvironment;
-use systole_drivers::reports::{CheckedPart, TaskReport};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::task::{Locked, now, poll_until};
 use systole_host::timer::FixedTimer;
-use systole_observer::report::PortResults;
+use systole_observer::route::{RouteArrival, RouteEvidence};
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::health::notes::{ClusterNotes, RouteNote, UnverifiedKind};
 use systole_protocol::{Finding, FindingKey, FindingKind, RouteLocation, RouteReport};
+use systole_supervisor::route::repair::{RecordRepair, RepairDecision};
 use systole_supervisor::route::{
     ClaimFrom, RouteFault, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep, Verification,
 };
@@ -51,17 +51,6 @@ pub enum RouteMoveError {
     NotArrived { subject: String, cause: String },
 }
 
-/// How far clients have followed a group that has started on this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RouteArrival {
-    Pending,
-    Failed(String),
-    /// New clients come here. Those with an old DNS answer take up to `ttl` longer.
-    Arrived {
-        ttl: Duration,
-    },
-}
-
 /// One route, shared by its tasks.
 #[derive(Debug)]
 pub(crate) struct GroupRoute {
@@ -74,8 +63,7 @@ pub(crate) struct GroupRoute {
     /// The addresses that fail with a node.
     pub cluster_addresses: Vec<IpAddr>,
     pub driver: ClientRouteDriver,
-    /// The phrases of `publication` for the line `Not verified:`.
-    pub unverified: Locked<Vec<String>>,
+    pub observer: SharedObserver,
     /// The variables of a route that is a script.
     environment: Option<ScriptEnvironment>,
     /// Makes the worker drop its step, and plan again.
@@ -92,44 +80,12 @@ pub(crate) struct GroupRoute {
 struct RouteProgress {
     rules: RouteReconciler,
     file: RouteFile,
-    read_error: Option<String>,
-    claim_error: Option<String>,
-    verify_error: Option<String>,
-    is_reached: bool,
-    /// Why a client would fail: its name does not lead here, or a port does not answer.
-    name_problem: Option<String>,
-    port_problem: Option<String>,
-    dead_addresses: Vec<IpAddr>,
-    has_stale_secondary: bool,
-    evidence: LocationEvidence,
     repair: RecordRepair,
-    /// The record has an unknown address, which may well lead clients to this node.
-    is_address_unknown: bool,
-    live_peers: Vec<NodeName>,
 }
 
 impl RouteProgress {
     fn save(&mut self) {
         self.file.save(self.rules.saved());
-    }
-
-    fn error_of(&mut self, step: RouteStep) -> &mut Option<String> {
-        match step {
-            RouteStep::Read => &mut self.read_error,
-            RouteStep::Claim => &mut self.claim_error,
-            RouteStep::Verify(_) => &mut self.verify_error,
-        }
-    }
-
-    fn cause(&self, fault: RouteFault) -> &str {
-        let error = match fault {
-            RouteFault::Unreadable => &self.read_error,
-            RouteFault::Misdirected => &self.claim_error,
-            RouteFault::Unverified => &self.verify_error,
-        };
-        error
-            .as_deref()
-            .unwrap_or("the provider reports no error, but the claim has no effect")
     }
 }
 
@@ -140,6 +96,7 @@ impl GroupRoute {
         configuration: &Configuration,
         polls: &OwnerPolls,
         run_dir: &Path,
+        observer: &SharedObserver,
         reports: &UnboundedSender<TaskReport>,
     ) -> Option<GroupRoute> {
         let settings = group.route.clone()?;
@@ -162,7 +119,7 @@ impl GroupRoute {
             subject: names.join(" and "),
             driver: ClientRouteDriver::new(&settings, group, configuration, polls),
             cluster_addresses: cluster_addresses(&settings, configuration),
-            unverified: Locked::default(),
+            observer: observer.clone(),
             replan: watch::Sender::default(),
             news: Notify::new(),
             has_witness_machine: matches!(
@@ -173,18 +130,7 @@ impl GroupRoute {
             state: Locked::new(RouteProgress {
                 rules: RouteReconciler::new(policy, file.content, now()),
                 file,
-                read_error: None,
-                claim_error: None,
-                verify_error: None,
-                is_reached: false,
-                name_problem: None,
-                port_problem: None,
-                dead_addresses: Vec::new(),
-                has_stale_secondary: false,
-                evidence: LocationEvidence::default(),
                 repair: RecordRepair::default(),
-                is_address_unknown: false,
-                live_peers: Vec::new(),
             }),
             reports: reports.clone(),
             settings,
@@ -247,19 +193,19 @@ impl GroupRoute {
                 .iter()
                 .filter(|node| !node.me && node.state == NodeState::Active);
             let live: Vec<NodeName> = live.map(|node| node.name.clone()).collect();
-            if state.live_peers != live {
+            if self.live_peers() != live {
                 // A peer that returns from a partition refuses its clients until it gets a report.
                 self.news.notify_one();
-                state.live_peers = live;
+                self.evidence(|it| it.live_peers = live);
             }
         }
         if state.rules.is_active() != is_active {
             self.news.notify_one();
             state.rules.set_active(now(), is_active);
             state.save();
-            state.claim_error = None;
+
             state.repair = RecordRepair::default();
-            state.is_address_unknown = false;
+            self.evidence(RouteEvidence::change_role);
             self.replan.send_replace(());
             self.publish(&state);
         }
@@ -272,8 +218,8 @@ impl GroupRoute {
         let unknown = found.iter().find(|ip| !self.cluster_addresses.contains(ip));
         let result = match unknown {
             Some(&ip) if self.has_witness_machine => {
-                let is_probe_failing = state
-                    .dead_addresses
+                let dead_addresses = self.evidence(|it| it.dead_addresses.clone());
+                let is_probe_failing = dead_addresses
                     .iter()
                     .any(|dead| dead.is_ipv4() == ip.is_ipv4());
                 match state
@@ -287,7 +233,7 @@ impl GroupRoute {
             }
             _ => Ok(()),
         };
-        state.is_address_unknown = result.is_err();
+        self.evidence(|it| it.is_address_unknown = result.is_err());
         result
     }
 
@@ -299,7 +245,7 @@ impl GroupRoute {
         let outcome = result.unwrap_or(RouteOutcome::Failed);
         state.rules.record(now(), step, outcome);
         state.save();
-        state.evidence.record_step(step, outcome);
+        self.evidence(|it| it.target.record_step(now(), step, outcome));
         if state.rules.is_here() {
             state.repair.record_here();
         }
@@ -307,10 +253,10 @@ impl GroupRoute {
             self.news.notify_one();
         }
 
-        let previous =
-            std::mem::replace(state.error_of(step), result.err().map(ToString::to_string));
+        let had_failed =
+            self.evidence(|it| it.record_error(step, result.err().map(ToString::to_string)));
         match result {
-            Err(error) if step == RouteStep::Claim && previous.is_none() => {
+            Err(error) if step == RouteStep::Claim && !had_failed => {
                 self.log(
                     LogLevel::Warn,
                     format!("Cannot claim the route of {subject}; trying again: {error}"),
@@ -335,7 +281,7 @@ impl GroupRoute {
         if !state.rules.is_active() {
             state.rules.record_departure();
             state.save();
-            state.evidence.record_report(from, report);
+            self.evidence(|it| it.target.record_report(now(), from, report));
             self.publish(&state);
             self.news.notify_one();
         }
@@ -344,62 +290,40 @@ impl GroupRoute {
     /// Returns where the route points, if it should point here.
     pub fn active_location(&self) -> Option<RouteLocation> {
         let state = self.state.lock();
-        state.rules.is_active().then_some(state.evidence.location)
+        state
+            .rules
+            .is_active()
+            .then(|| self.evidence(|it| it.target.location))
     }
 
     /// Returns whether the previous node should forward clients.
     pub fn has_stragglers(&self) -> bool {
-        let state = self.state.lock();
-        state.has_stale_secondary || state.evidence.has_stragglers(self.settings.ttl)
+        self.evidence(|it| {
+            it.has_stale_secondary || it.target.has_stragglers(now(), self.settings.ttl)
+        })
     }
 
-    /// Records whether a name server may still give out the previous node's address.
-    pub fn set_stale_secondary(&self, is_stale: bool) {
-        self.state.lock().has_stale_secondary = is_stale;
+    /// Returns how far clients have followed.
+    pub fn arrival(&self) -> RouteArrival {
+        let state = self.state.lock();
+        self.evidence(|it| it.arrival(now(), &self.settings, &state.rules))
     }
 
     /// Returns the active peer, and the ports that it wants forwarded.
     pub fn forwarding_request(&self) -> Option<(NodeName, Vec<u16>)> {
-        let state = self.state.lock();
-        let (active, report) = state.evidence.fresh_report()?;
+        let mut observer = self.observer.lock();
+        let (active, report) = observer.route(self.group).target.fresh_report(now())?;
         Some((active.clone(), report.forward.clone()))
     }
 
     /// Returns the peers that were online in the last status.
     pub fn live_peers(&self) -> Vec<NodeName> {
-        self.state.lock().live_peers.clone()
-    }
-
-    /// Returns how far clients have followed. A live peer forwards those of a DNS name.
-    pub fn arrival(&self) -> RouteArrival {
-        let state = self.state.lock();
-        let is_name = !self.settings.records.is_empty();
-        if is_name && !state.live_peers.is_empty() {
-            return RouteArrival::Arrived {
-                ttl: Duration::ZERO,
-            };
-        }
-
-        match (state.evidence.location, state.rules.fault()) {
-            (RouteLocation::Elsewhere, None) => RouteArrival::Pending,
-            (RouteLocation::Elsewhere, Some(fault)) => RouteArrival::Failed(format!(
-                "the route has not followed: {}",
-                state.cause(fault)
-            )),
-            _ if is_name && state.evidence.has_stragglers(self.settings.ttl) => {
-                RouteArrival::Arrived {
-                    ttl: self.settings.ttl,
-                }
-            }
-            _ => RouteArrival::Arrived {
-                ttl: Duration::ZERO,
-            },
-        }
+        self.evidence(|it| it.live_peers.clone())
     }
 
     /// Verifies for a voluntary move to this node.
     pub async fn verify_afresh(&self, progress: impl Fn(String)) -> Result<(), RouteMoveError> {
-        if self.state.lock().evidence.has_stayed_behind() {
+        if self.evidence(|it| it.target.has_stayed_behind()) {
             return Ok(());
         }
         self.begin_move(&progress).await?;
@@ -417,7 +341,7 @@ impl GroupRoute {
 
     /// Waits until the route points here, or its claims have stalled.
     pub async fn await_arrival(&self) -> Result<(), RouteMoveError> {
-        if self.state.lock().evidence.has_stayed_behind() {
+        if self.evidence(|it| it.target.has_stayed_behind()) {
             return Ok(());
         }
         let is_settled = || {
@@ -430,46 +354,12 @@ impl GroupRoute {
         if state.rules.is_here() {
             return Ok(());
         }
-        let cause = state
-            .cause(state.rules.fault().unwrap_or(RouteFault::Misdirected))
-            .to_owned();
+        let fault = state.rules.fault().unwrap_or(RouteFault::Misdirected);
+        let cause = self.evidence(|it| it.cause(fault).to_owned());
         Err(RouteMoveError::NotArrived {
             subject: self.subject.clone(),
             cause,
         })
-    }
-
-    /// Records that some node has reached the group as a client.
-    pub fn record_reached(&self) {
-        self.state.lock().is_reached = true;
-    }
-
-    /// Records the result of resolving the names.
-    pub fn set_name_problem(&self, problem: Option<String>) {
-        let mut state = self.state.lock();
-        state.name_problem = problem;
-        self.report_public_probe(&state);
-    }
-
-    /// Records the result of probing the ports.
-    pub fn set_port_results(&self, results: PortResults) {
-        let mut state = self.state.lock();
-        state.dead_addresses = results.dead_addresses;
-        if state.port_problem != results.problem {
-            state.port_problem = results.problem;
-            self.report_public_probe(&state);
-        }
-    }
-
-    fn report_public_probe(&self, state: &RouteProgress) {
-        let problem = state.name_problem.as_ref().or(state.port_problem.as_ref());
-        let finding = problem.map(|text| self.finding(FindingKind::PublicProbe, text.clone()));
-        self.report(FindingKind::PublicProbe, finding);
-    }
-
-    /// Returns whether any probe through the route has succeeded.
-    pub fn is_reached(&self) -> bool {
-        self.state.lock().is_reached
     }
 
     /// Adds the route, and replaces the notes of ARP probes for its addresses.
@@ -494,7 +384,7 @@ impl GroupRoute {
             );
             notes.add(UnverifiedKind::Route, &text);
         }
-        if !self.is_reached() {
+        if !self.evidence(|it| it.is_reached) {
             notes.add(UnverifiedKind::Address, &self.subject);
         }
     }
@@ -514,48 +404,12 @@ impl GroupRoute {
     }
 
     fn publish(&self, state: &RouteProgress) {
-        let finding = state.rules.fault().map(|fault| self.describe(state, fault));
-        for kind in [FindingKind::ClientRoute, FindingKind::Misrouted] {
-            self.report(
-                kind,
-                finding.clone().filter(|finding| finding.about.kind == kind),
-            );
-        }
-        if state.rules.is_checked() {
-            let _ = self
-                .reports
-                .send(TaskReport::Checked(CheckedPart::Route(self.group)));
-        }
+        self.observer.lock().judge_route(self.group, &state.rules);
     }
 
-    fn describe(&self, state: &RouteProgress, fault: RouteFault) -> Finding {
-        let subject = &self.subject;
-        let cause = state.cause(fault);
-        let is_active = state.rules.is_active();
-        if state.is_address_unknown && fault == RouteFault::Misdirected {
-            let text = format!("{subject} has an address that is not in `public=`: {cause}");
-            return self.finding(FindingKind::ClientRoute, text);
-        }
-        if is_active && state.evidence.location == RouteLocation::Elsewhere {
-            let mut text = format!("clients of {subject} are not routed to this node: {cause}");
-            if let Some(peer) = state.live_peers.first() {
-                text += &format!(". If they are routed to {peer}, run there: systole takeover");
-            }
-            return self.finding(FindingKind::Misrouted, text);
-        }
-
-        let text = match fault {
-            RouteFault::Unreadable => {
-                format!("this node cannot read the route of {subject}: {cause}")
-            }
-            RouteFault::Misdirected | RouteFault::Unverified => {
-                format!("this node could not take the route of {subject}: {cause}")
-            }
-        };
-        Finding {
-            not_ready: !is_active && !state.evidence.has_stayed_behind(),
-            ..self.finding(FindingKind::ClientRoute, text)
-        }
+    /// Reads or updates the observer's evidence about this route.
+    pub fn evidence<T>(&self, work: impl FnOnce(&mut RouteEvidence) -> T) -> T {
+        work(self.observer.lock().route(self.group))
     }
 
     fn log(&self, level: LogLevel, text: String) {

@@ -2,7 +2,6 @@
 
 use super::adoption::UnmanagedServices;
 use super::group::GroupRunner;
-use super::standby::StandbyFindings;
 use super::{change_findings, state_file};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -31,7 +30,6 @@ pub struct ExecutorContext {
     pub forwarder: PortForwarder,
     pub reports: UnboundedSender<TaskReport>,
     pub services: ServiceReporter,
-    pub standby: StandbyFindings,
     pub(super) supervisor: Locked<Supervisor>,
     /// Wakes the jobs that wait for the supervisor.
     pub(super) unblocked: Notify,

@@ -117,6 +117,13 @@ impl GroupRunner {
         self.supervisor().is_supervised(self.handle)
     }
 
+    /// Returns whether the service at this index has failed, and has not been restarted yet.
+    pub fn has_failed(&self, index: usize) -> bool {
+        self.supervisor()
+            .failure_of(self.handle.member(index))
+            .is_some()
+    }
+
     /// Returns whether the service at this index has reported running.
     pub fn status_evidence(&self, index: usize) -> StatusEvidence {
         self.supervisor().status_evidence(self.handle.member(index))

@@ -5,8 +5,6 @@ use super::ExecutorOptions;
 use super::error::Ipv6Unavailable;
 use super::group::GroupRunner;
 use super::member::{self, GroupMember};
-use super::standby::StandbyFindings;
-pub use super::standby::cannot_take_over;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,14 +18,9 @@ use systole_drivers::services::agent::preflight::{AbsentDependencies, PreflightE
 use systole_drivers::services::kinds::compose::{ComposeProject, ProjectProblem};
 use systole_drivers::services::kinds::systemd::SystemdBus;
 use systole_observer::checks::{CheckOutcome, CheckResult};
-use systole_protocol::FindingKind;
+use systole_protocol::{FindingKey, FindingKind};
 
 impl GroupRunner {
-    /// Returns the problems that this node has found when checking its own readiness to take over.
-    pub fn standby(&self) -> &StandbyFindings {
-        &self.shared.standby
-    }
-
     /// Iterates over the group's services with their member indexes.
     pub fn agents(&self) -> impl Iterator<Item = (usize, &ServiceAgent)> {
         (0..self.members.len()).filter_map(|at| Some((at, self.agent(at)?)))
@@ -103,14 +96,14 @@ impl GroupRunner {
         results
     }
 
-    /// Returns whether the last preflight check of any service did not pass.
-    pub fn suspects_service(&self) -> bool {
-        let kinds = [FindingKind::ServicePreflight, FindingKind::Certificate];
-        self.agents().any(|(_, agent)| {
-            kinds
-                .iter()
-                .any(|kind| self.standby().suspects(&self.service_key(*kind, agent)))
-        })
+    /// Returns the keys of the findings that the preflight checks of the services can have.
+    pub fn service_subjects(&self) -> Vec<FindingKey> {
+        let mut keys = Vec::new();
+        for (_, agent) in self.agents() {
+            keys.push(self.service_key(FindingKind::ServicePreflight, agent));
+            keys.push(self.service_key(FindingKind::Certificate, agent));
+        }
+        keys
     }
 
     /// Returns the addresses and disks that the member at this index lacks on a standby.
@@ -303,4 +296,9 @@ pub(super) fn address_problem(specs: &[AddressSpec]) -> Option<Ipv6Unavailable> 
                 _ => None,
             }
         })
+}
+
+/// Returns the message that reports a failed preflight check.
+pub fn cannot_take_over(what: &str, why: &dyn std::fmt::Display) -> String {
+    format!("{what} would fail to start on this node in a failover: {why}")
 }

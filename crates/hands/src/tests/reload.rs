@@ -2,17 +2,19 @@
 
 use super::{job, startup_message};
 use crate::inbox::Inbox;
-use crate::readiness::ReadinessTasks;
+use crate::observe::ReadinessTasks;
 use crate::runner::{Executor, ExecutorOptions, GroupExecutor};
 use crate::wiring::{RunnerSource, build_inbox};
 use std::time::Duration;
 use systole_config::client_route::{ClientRoute, RouteProvider};
 use systole_config::{Configuration, common_lines, edited_groups};
-use systole_drivers::reports::{CheckedPart, TaskReport};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::requests::HeartRequest;
 use systole_drivers::testing::{LONG, ScriptedAgents, configuration, until};
+use systole_observer::findings::{CheckedPart, FindingOrigin};
 use systole_protocol::bridge::StartupMessage;
 use systole_protocol::{Finding, FindingKind, NodeConfigLines, samples};
+use systole_supervisor::route::{RouteOutcome, RouteStep, Verification};
 use systole_types::status::GroupStatus;
 use systole_types::{ClaimState, ClusterResponse, Job, JobKind};
 use tokio::io::BufReader;
@@ -69,12 +71,12 @@ impl TestNode {
 
     fn findings(&mut self) -> Vec<Finding> {
         self.inbox.drain_reports();
-        self.inbox.found.borrow().snapshot().findings
+        self.inbox.observer.lock().findings().findings
     }
 
     fn is_checked(&mut self, part: CheckedPart) -> bool {
         self.inbox.drain_reports();
-        self.inbox.found.borrow().checked.contains(&part)
+        self.inbox.observer.lock().has_checked(part)
     }
 
     async fn wait_until_checked(&mut self, part: CheckedPart) {
@@ -114,9 +116,10 @@ async fn only_the_findings_of_removed_resources_are_resolved() {
     let mut node = TestNode::start(&before);
     for runner in node.executor.runners() {
         let results = runner.check_services().await;
-        runner
-            .standby()
-            .record_confirmed(results, Some(&runner.key));
+        node.inbox
+            .observer
+            .lock()
+            .record_confirmed(Some(runner.id), results);
     }
     let all = node.findings();
     let (remaining, removed): (Vec<_>, Vec<_>) =
@@ -133,11 +136,7 @@ async fn only_the_findings_of_removed_resources_are_resolved() {
     assert_eq!(node.findings(), remaining);
 
     node.reload(&after, &before);
-    assert!(
-        !node.executor.runners()[0]
-            .standby()
-            .suspects(&removed[0].about)
-    );
+    assert!(!node.inbox.observer.lock().suspects(&removed[0].about));
     node.report(late);
     assert_eq!(node.findings().len(), 2);
 }
@@ -170,7 +169,10 @@ async fn an_edited_group_is_checked_again_once_its_job_has_ended() {
         assert!(!node.is_checked(edited) && node.is_checked(unchanged));
     }
 
-    readiness.job_done(inspection.group, inspection.id);
+    node.inbox
+        .observer
+        .lock()
+        .job_done(inspection.group, inspection.id);
     answer(&mut requests, &after).await;
     node.wait_until_checked(edited).await;
 }
@@ -197,25 +199,30 @@ async fn a_route_keeps_its_state_until_it_is_edited_itself() {
     let group = &routed.groups[0];
     let part = CheckedPart::Route(group.id);
     let finding = Finding::new(FindingKind::PublicProbe.of(&group.key), "unreachable");
-    node.report(TaskReport::Checked(part));
+    let route = node.inbox.readiness.routes.of(group.id).unwrap();
+    route.record(RouteStep::Read, Ok(RouteOutcome::Elsewhere));
+    route.record(
+        RouteStep::Verify(Verification::WithWrite),
+        Ok(RouteOutcome::Done),
+    );
     node.report(TaskReport::finding(
         finding.about.clone(),
         Some(finding.clone()),
     ));
-    node.inbox.readiness.routes.record_reached(group.id);
+    route.evidence(|it| it.is_reached = true);
 
     node.reload(&routed, &extended);
     assert!(node.is_checked(part));
-    assert_eq!(node.inbox.readiness.routes.reached().count(), 1);
+    assert!(route.evidence(|it| it.is_reached));
 
     node.reload(&extended, &edited);
     assert!(!node.is_checked(part));
-    assert_eq!(node.inbox.readiness.routes.reached().count(), 0);
+    assert!(!route.evidence(|it| it.is_reached));
     assert_eq!(node.findings(), [finding]);
 
     node.reload(&edited, &unrouted);
     assert_eq!(node.findings(), []);
-    assert!(node.inbox.found.borrow().routed.is_empty());
+    assert!(node.inbox.readiness.routes.of(group.id).is_none());
 }
 
 #[tokio::test]
@@ -223,10 +230,9 @@ async fn a_list_resolves_only_what_its_own_source_has_dropped() {
     let agents = ScriptedAgents::new();
     let mut node = TestNode::start(&configuration(vec![vec![agents.agent("web", "")]]));
     let [first, second, other] =
-        ["first", "second", "other"].map(|it| Finding::new(FindingKind::ServiceProbe.of(it), it));
-    let list =
-        |all| TaskReport::Findings(systole_drivers::reports::FindingOrigin::ServiceProbe, all);
-    // The real probe has published its empty list at start-up.
+        ["first", "second", "other"].map(|it| Finding::new(FindingKind::FenceLine.of(it), it));
+    let list = |all| TaskReport::Findings(FindingOrigin::FenceSettings, all);
+    // The fence manager has published its empty list at start-up.
     node.inbox.drain_reports();
 
     node.report(TaskReport::finding(

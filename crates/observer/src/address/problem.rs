@@ -3,6 +3,7 @@
 use super::{OWN_ADDRESS_LOST, ServiceAddress};
 use std::net::IpAddr;
 use std::time::Duration;
+use systole_protocol::text::quoted;
 use systole_types::NodeName;
 use systole_types::readiness::service::{ServiceResponse, ServiceTarget};
 
@@ -31,6 +32,13 @@ impl ServiceAddress {
             return None;
         }
         let failure = self.first_failure(|prober| prober == me);
+        let if_intended = match failure {
+            Some(_) => format!(
+                ". If the port was closed on purpose, run: systole cleanup {}",
+                quoted(&self.label)
+            ),
+            None => String::new(),
+        };
         let failure = failure.or_else(|| self.required_failure(me))?;
 
         let prober = if failure.prober == me {
@@ -40,7 +48,7 @@ impl ServiceAddress {
         };
         Some(format!(
             "{prober} cannot reach {} as a client: {} {}; check the provider and the firewall, or name the \
-             public ports with `ports=`",
+             public ports with `ports=`{if_intended}",
             route.subject,
             failure.target.at(failure.ip),
             super::symptom(failure.response)

@@ -9,7 +9,7 @@ use systole_types::readiness::service::{
 use systole_types::{Moment, NodeName};
 
 /// The results that the witness has sent to the active node in one run of the group.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct WitnessResults {
     pub name: NodeName,
     series: ProbeSeries,

@@ -10,6 +10,9 @@ use systole_protocol::text::first_clause;
 /// The interval of reminders and summaries.
 pub const HOUR_MS: u64 = 3_600_000;
 
+/// A fault that has ended this long before an outage is not its cause.
+const EFFECT_MS: u64 = 2000;
+
 /// The delays of notifications.
 #[derive(Debug, Clone, Copy)]
 pub struct IncidentTiming {
@@ -43,6 +46,16 @@ pub struct Symptom {
     /// It was more than a passing state of the status: it has lasted, or an event has reported it.
     pub is_confirmed: bool,
     pub is_announced: bool,
+    /// When it last showed.
+    #[serde(default)]
+    pub seen_ms: u64,
+}
+
+/// What has failed or left. An incident has one such origin, and all else follows from it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FaultOrigin {
+    Node,
+    Service,
 }
 
 impl Symptom {
@@ -56,7 +69,20 @@ impl Symptom {
             is_active: false,
             active_ms: 0,
             is_announced: false,
+            seen_ms: 0,
         }
+    }
+
+    pub(super) fn origin(&self) -> Option<FaultOrigin> {
+        match &self.cause {
+            ProblemCause::ServiceFailed(_) => Some(FaultOrigin::Service),
+            ProblemCause::NodeStopped(_) => Some(FaultOrigin::Node),
+            cause => cause.is_lost_contact().then_some(FaultOrigin::Node),
+        }
+    }
+
+    fn shows_at(&self, at_ms: u64) -> bool {
+        self.is_active || self.seen_ms.saturating_add(EFFECT_MS) >= at_ms
     }
 
     /// Returns whether both have the same cause. Messages stand in for unnamed causes.
@@ -141,6 +167,28 @@ impl Incident {
         self.symptoms.iter().any(|symptom| test(&symptom.cause))
     }
 
+    /// Returns whether a new symptom can be a part of this incident. During an outage, any may prolong it.
+    pub(super) fn admits(&self, symptom: &Symptom) -> bool {
+        let mut origins = self.symptoms.iter().filter_map(Symptom::origin);
+        !self.down.is_empty()
+            || symptom
+                .origin()
+                .is_none_or(|new| origins.all(|known| known == new))
+    }
+
+    /// Returns whether an outage that began at this time can follow from this incident.
+    pub(super) fn may_explain(&self, began_ms: u64) -> bool {
+        let mut symptoms = self.symptoms.iter();
+        symptoms.clone().all(|it| it.origin().is_none()) || symptoms.any(|it| it.shows_at(began_ms))
+    }
+
+    /// Returns whether a node or a service has failed in this incident, and still showed that at this time.
+    pub(super) fn has_fault_at(&self, at_ms: u64) -> bool {
+        self.symptoms
+            .iter()
+            .any(|it| it.origin().is_some() && it.shows_at(at_ms))
+    }
+
     /// Returns whether nothing is wrong at the moment.
     pub fn is_quiet(&self) -> bool {
         self.down.is_empty() && self.active().next().is_none()
@@ -216,6 +264,7 @@ impl Incident {
         });
         candidates.min_by_key(|symptom| {
             (
+                matches!(symptom.cause, ProblemCause::ServiceStarting(_)),
                 !symptom.is_active,
                 !self.is_fault(symptom),
                 self.expects(symptom),
@@ -296,7 +345,16 @@ impl Incident {
     fn grace_ms(&self, symptom: &Symptom, timing: IncidentTiming) -> u64 {
         match symptom.cause {
             ProblemCause::NodeUnseen(_) => timing.long_grace_ms(),
+            ProblemCause::ServiceStarting(_) if self.has_fault() => timing.grace_ms,
             _ if symptom.cause.is_planned() => timing.planned_grace_ms(),
+            // The operator may have closed the port.
+            _ if is_failed_probe(&symptom.cause)
+                && self
+                    .active()
+                    .any(|it| it.cause == ProblemCause::Maintenance) =>
+            {
+                timing.planned_grace_ms()
+            }
             // A failed check is repeated meanwhile, so that a repaired fault raises no alarm.
             ProblemCause::Finding(_)
                 if !self.expects(symptom) && !symptom.cause.affects_clients() =>
@@ -354,4 +412,8 @@ impl Incident {
             .extract_if(.., |symptom| symptom.is_active)
             .collect()
     }
+}
+
+pub(super) fn is_failed_probe(cause: &ProblemCause) -> bool {
+    matches!(cause, ProblemCause::Finding(key) if FindingKind::ServiceProbe.has_key(key))
 }

@@ -8,12 +8,14 @@ use systole_protocol::health::availability::{
 };
 use systole_types::api::cause::{GroupCause, StopCause};
 use systole_types::api::output::GroupChange;
-use systole_types::status::GroupStatus;
+use systole_types::status::{ClientService, GroupStatus};
 use systole_types::switchover::MoveStage;
 use systole_types::{ClaimState, ClusterStatus, Event, Fitness, NodeName, NodeState};
 
 /// A stop within this time after a failed health check is the response to it.
 const RESPONSE_MS: u64 = 5_000;
+/// The first request of a restart follows its event within this time, and the second one does not.
+const FIRST_REQUEST_MS: u64 = 200;
 
 /// The state of the client's request to a group that has just started on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +47,12 @@ pub struct OpenOutage {
     has_failed: bool,
 }
 
+impl OpenOutage {
+    pub(super) fn is_first_attempt(&self) -> bool {
+        self.is_in_transition && !self.has_failed
+    }
+}
+
 /// One or more finished interruptions of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastOutage {
@@ -70,6 +78,8 @@ pub struct OutageWatch {
     last_heartbeat: BTreeMap<NodeName, u64>,
     /// The time in which the last failure of each group was being confirmed.
     unanswered: BTreeMap<String, Range<u64>>,
+    /// When each group last answered requests while one of its members was starting.
+    answered_ms: BTreeMap<String, u64>,
 }
 
 /// Returns the node that has the group's services and addresses up.
@@ -81,7 +91,7 @@ pub fn server<'a>(group: &'a GroupStatus, status: &'a ClusterStatus) -> Option<&
     {
         return None;
     }
-    let is_withdrawn = group.here != ClaimState::Running
+    let is_withdrawn = group.here != ClaimState::Running && group.clients.is_none()
         || status
             .quorum
             .as_ref()
@@ -110,6 +120,7 @@ impl OutageWatch {
         self.open.remove(key);
         self.new_groups.remove(key);
         self.served_by.remove(key);
+        self.answered_ms.remove(key);
         self.unanswered.remove(key);
     }
 
@@ -193,6 +204,7 @@ impl OutageWatch {
             return None;
         };
         self.last_heartbeat.remove(node);
+        let served_since_ms = self.follow_requests(now_ms, group, node);
         let is_here = *node == status.node;
 
         if let Some(outage) = self.open.get_mut(&group.key) {
@@ -223,13 +235,14 @@ impl OutageWatch {
             .as_ref()
             .filter(|period| period.exact)
             .map(|period| now_ms.saturating_sub(period.for_ms))
+            .or(served_since_ms)
             .filter(|started_ms| *started_ms >= outage.began_ms);
         // Without a start, a peer has served all along, out of this node's sight.
         if started_ms.is_none() && (!outage.is_local || outage.is_uncertain && !is_here) {
             return None;
         }
         let (ended_ms, ttl_ms) = match answer {
-            Some(ClientAnswer::GoodAt(at_ms)) => (*at_ms, 0),
+            Some(ClientAnswer::GoodAt(at_ms)) => (served_since_ms.unwrap_or(*at_ms), 0),
             Some(ClientAnswer::RoutedAt { at_ms, ttl_ms }) => (*at_ms, *ttl_ms),
             _ => (started_ms.unwrap_or(now_ms), 0),
         };
@@ -244,6 +257,27 @@ impl OutageWatch {
         })
     }
 
+    /// Returns since when a group has answered requests, if one of its members is starting.
+    fn follow_requests(
+        &mut self,
+        now_ms: u64,
+        group: &GroupStatus,
+        node: &NodeName,
+    ) -> Option<u64> {
+        let Some(ClientService::Served { for_ms }) = group.clients else {
+            return None;
+        };
+        self.answered_ms.insert(group.key.clone(), now_ms);
+
+        let since_ms = now_ms.saturating_sub(for_ms);
+        let outage = self.open.get(&group.key)?;
+        let has_failed_request = since_ms > outage.noticed_ms.saturating_add(FIRST_REQUEST_MS);
+        if !has_failed_request && self.served_by.get(&group.key) == Some(node) {
+            self.open.remove(&group.key);
+        }
+        Some(since_ms)
+    }
+
     fn observe_unserved(&mut self, now_ms: u64, group: &GroupStatus, status: &ClusterStatus) {
         let availability = availability(group, &status.node);
         if availability == GroupAvailability::Served && group.active_nodes.is_empty() {
@@ -256,11 +290,14 @@ impl OutageWatch {
         }
 
         let was_here = self.served_by.get(&group.key) == Some(&status.node);
+        let answered_ms = self.answered_ms.get(&group.key).copied().unwrap_or(0);
         let outage = self.begin(&group.key, now_ms);
         if let Some(period) = group.period.as_ref().filter(|period| period.on.is_none())
             && outage.label.is_empty()
         {
-            outage.began_ms = outage.began_ms.min(now_ms.saturating_sub(period.for_ms));
+            outage.began_ms = outage
+                .began_ms
+                .min(now_ms.saturating_sub(period.for_ms).max(answered_ms));
         }
         group.label().clone_into(&mut outage.label);
         outage.is_local |= was_here;

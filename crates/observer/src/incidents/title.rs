@@ -2,7 +2,7 @@
 
 use super::incident::{Incident, Symptom};
 use super::outage::PastOutage;
-use systole_protocol::FindingKind;
+use crate::incidents::incident::is_failed_probe;
 use systole_protocol::health::ProblemCause;
 use systole_protocol::text::{clean, first_clause};
 use systole_protocol::time::span;
@@ -110,7 +110,10 @@ fn clauses(incident: &Incident, me: &NodeName, now_ms: u64) -> (String, String) 
         } else {
             String::new()
         };
-        let why = if outage.why.is_empty() {
+        // While a failed service is restarted, the state of the other nodes explains nothing.
+        let is_restart = outage.is_first_attempt()
+            && lead.is_some_and(|it| matches!(it.cause, ProblemCause::ServiceFailed(_)));
+        let why = if outage.why.is_empty() || is_restart {
             &cause
         } else {
             &outage.why
@@ -162,7 +165,7 @@ pub fn is_harmless(incident: &Incident) -> bool {
     if has_outage || incident.is_warning || incident.has_cause(ProblemCause::affects_clients) {
         return false;
     }
-    // No outage is measured during maintenance.
+    // During maintenance, nothing notices an outage that is shorter than the probes take.
     if incident.has_cause(|cause| *cause == ProblemCause::Maintenance) {
         return false;
     }
@@ -176,10 +179,6 @@ pub fn is_harmless(incident: &Incident) -> bool {
                 | ProblemCause::SplitBrain
         )
     )
-}
-
-fn is_failed_probe(cause: &ProblemCause) -> bool {
-    matches!(cause, ProblemCause::Finding(key) if FindingKind::ServiceProbe.has_key(key))
 }
 
 fn interruption(incident: &Incident, outage: &PastOutage, cause: &str) -> (String, String) {

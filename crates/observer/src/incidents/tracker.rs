@@ -6,10 +6,10 @@ use super::repeats::RecurringFaults;
 use super::{event_causes, sender, title};
 use crate::incidents::{IncidentNames, InterruptionKind, ReportedEvent, ServiceInterruption};
 use std::collections::{BTreeMap, BTreeSet};
-use systole_protocol::DrillReport;
 use systole_protocol::health::{ProblemCause, StatusProblem, switchover};
 use systole_protocol::incident::{IncidentLog, IncidentRecord, RecordedOutage};
 use systole_protocol::text::clean;
+use systole_protocol::{DrillReport, FindingKind};
 use systole_types::time::ms;
 use systole_types::{ClusterStatus, Event, NodeState};
 
@@ -102,9 +102,11 @@ impl IncidentTracker {
         self
     }
 
-    /// Takes over the names and the delays of a reload.
-    pub fn configure(&mut self, names: IncidentNames, timing: IncidentTiming) {
-        self.names = names;
+    pub(crate) fn set_labels(&mut self, labels: BTreeMap<String, String>) {
+        self.names.labels = labels;
+    }
+
+    pub(crate) fn set_timing(&mut self, timing: IncidentTiming) {
         self.timing = timing;
     }
 
@@ -246,8 +248,17 @@ impl IncidentTracker {
             return;
         }
         self.observe_symptoms(now_ms, self.symptoms(status, problems));
+        let is_changing = problems.iter().any(|it| {
+            it.key
+                .as_ref()
+                .is_some_and(|key| FindingKind::OpenChange.has_key(key))
+        });
         for group in &status.groups {
             let key = &group.key;
+            if is_changing {
+                // The first start after the set-up ends no outage.
+                self.outages.new_groups.insert(key.clone());
+            }
             if let Some(outage) = self
                 .outages
                 .observe(now_ms, group, status, answers.get(key))
@@ -322,6 +333,7 @@ impl IncidentTracker {
                     continue;
                 };
                 symptom.text = present.remove(index).text;
+                symptom.seen_ms = now_ms;
                 symptom.active_ms = symptom.active_ms.saturating_add(elapsed_ms);
                 symptom.is_confirmed |= symptom.active_ms >= self.timing.grace_ms / 5;
             }
@@ -340,7 +352,7 @@ impl IncidentTracker {
     /// Returns the incident to which the symptom belongs.
     fn add_symptom(&mut self, now_ms: u64, mut symptom: Symptom) -> &mut Incident {
         let settle_ms = self.timing.settle_ms;
-        let incident = self.incident_for(now_ms, |incident| {
+        let owner = self.open.iter().rposition(|incident| {
             let is_recent =
                 !incident.down.is_empty() || now_ms.abs_diff(incident.changed_ms) < settle_ms;
             incident
@@ -350,6 +362,9 @@ impl IncidentTracker {
                 || !incident.down.is_empty()
                     && (symptom.accompanies_outage() || symptom.cause.is_planned())
         });
+        let index = owner.or_else(|| self.unfolding(now_ms, |it| it.admits(&symptom)));
+        let incident = self.incident_at(now_ms, index);
+        symptom.seen_ms = now_ms;
         incident.changed_ms = now_ms;
         symptom.is_announced = !incident.announced_down.is_empty() && symptom.accompanies_outage();
         if let Some(known) = incident
@@ -357,6 +372,7 @@ impl IncidentTracker {
             .iter_mut()
             .find(|known| known.is_like(&symptom))
         {
+            known.seen_ms = now_ms;
             known.is_active |= symptom.is_active;
             known.is_confirmed |= symptom.is_confirmed;
             known.is_announced |= symptom.is_announced;
@@ -367,25 +383,31 @@ impl IncidentTracker {
     }
 
     fn incident_of_outage(&mut self, now_ms: u64, key: &str, began_ms: u64) -> &mut Incident {
-        let incident = self.incident_for(now_ms, |incident| {
-            incident.down.contains_key(key) || incident.announced_down.contains_key(key)
-        });
+        let has_it = self.open.iter().rposition(|it| it.down.contains_key(key));
+        let index = has_it
+            .or_else(|| self.unfolding(now_ms, |it| it.has_fault_at(began_ms)))
+            .or_else(|| {
+                self.open
+                    .iter()
+                    .rposition(|it| it.announced_down.contains_key(key))
+            })
+            .or_else(|| self.unfolding(now_ms, |it| it.may_explain(began_ms)));
+        let incident = self.incident_at(now_ms, index);
         incident.began_ms = incident.began_ms.min(began_ms);
         incident
     }
 
-    /// Returns the incident that `owns` something, or else one that is still unfolding, or a new one.
-    fn incident_for(&mut self, now_ms: u64, owns: impl Fn(&Incident) -> bool) -> &mut Incident {
+    /// Finds the newest incident that is still unfolding, and that `fits`.
+    fn unfolding(&self, now_ms: u64, fits: impl Fn(&Incident) -> bool) -> Option<usize> {
         // A group that fails endlessly must not keep unrelated problems from ending.
-        let is_unfolding = |incident: &Incident| {
+        self.open.iter().rposition(|incident| {
             let is_recent = now_ms.abs_diff(incident.changed_ms) < self.timing.settle_ms;
-            incident.has_young_outage() || is_recent && incident.down.is_empty()
-        };
-        let known = self
-            .open
-            .iter()
-            .rposition(owns)
-            .or_else(|| self.open.iter().rposition(is_unfolding));
+            (incident.has_young_outage() || is_recent && incident.down.is_empty()) && fits(incident)
+        })
+    }
+
+    /// Returns the open incident with this index, or a new one.
+    fn incident_at(&mut self, now_ms: u64, known: Option<usize>) -> &mut Incident {
         let index = known.unwrap_or(self.open.len());
         if known.is_none() {
             let incident = self.new_incident(now_ms);

@@ -98,6 +98,17 @@ impl GroupInventory {
         self
     }
 
+    /// Returns the configuration files, which include units and certificates, and their directories.
+    pub(crate) fn configuration_files(&self) -> BTreeSet<PathBuf> {
+        let mut files = BTreeSet::new();
+        for Item(key, ..) in self.services.iter().flat_map(|service| &service.items) {
+            if let ItemKey::File(path) | ItemKey::Listing(path) = key {
+                files.insert(path.clone());
+            }
+        }
+        files
+    }
+
     /// Returns whether no service has an item.
     pub fn is_empty(&self) -> bool {
         self.services.iter().all(|service| service.items.is_empty())

@@ -5,6 +5,7 @@ use super::{group_id, name};
 use crate::checks::{CheckOutcome, CheckResult};
 use crate::inventory::item::{Item, ItemKey, Need};
 use crate::inventory::{GroupInventory, ServiceInventory};
+use crate::schedule::CheckWork;
 use systole_protocol::FindingKind;
 
 fn send_inventory(pair: &mut Pair, item: ItemKey) {
@@ -20,11 +21,7 @@ fn send_inventory(pair: &mut Pair, item: ItemKey) {
 
 fn check(pair: &mut Pair, outcome: CheckOutcome) {
     let about = FindingKind::MissingMount.of("nginx");
-    pair.nodes[BETA].record_mounts(
-        group_id(),
-        &[CheckResult { about, outcome }],
-        pair.active == BETA,
-    );
+    pair.nodes[BETA].record_confirmed(Some(group_id()), vec![CheckResult { about, outcome }]);
 }
 
 fn pair_with_a_missing_mount() -> Pair {
@@ -47,22 +44,24 @@ fn missing_mount_outlives_all_that_does_not_cure_it() {
     for (index, event) in events.into_iter().enumerate() {
         event(&mut pair);
         pair.settle();
-        assert!(pair.nodes[BETA].lacks_mount(group_id()), "event {index}");
+        assert!(pair.has_findings()[BETA], "event {index}");
     }
 }
 
 #[test]
 fn missing_mount_ends_by_its_check_a_cleanup_or_its_removal() {
-    let cures: [fn(&mut Pair); 4] = [
+    let cures: [fn(&mut Pair); 3] = [
         |pair| check(pair, CheckOutcome::Passed),
-        |pair| pair.nodes[BETA].forget_inventories(None),
+        |pair| {
+            pair.restart_daemon(BETA);
+            pair.nodes[BETA].clean_up(None);
+        },
         |pair| pair.reload(&[]),
-        |pair| send_inventory(pair, ItemKey::Release),
     ];
     for (index, cure) in cures.into_iter().enumerate() {
         let mut pair = pair_with_a_missing_mount();
         cure(&mut pair);
-        assert!(!pair.nodes[BETA].lacks_mount(group_id()), "cure {index}");
+        assert!(!pair.has_findings()[BETA], "cure {index}");
     }
 }
 
@@ -70,11 +69,14 @@ fn missing_mount_ends_by_its_check_a_cleanup_or_its_removal() {
 fn mounts_are_checked_once_more_after_a_takeover() {
     let mut pair = pair_with_a_missing_mount();
     check(&mut pair, CheckOutcome::Passed);
-    assert!(pair.nodes[BETA].has_unused_mounts(group_id()));
-
     pair.start_on(BETA);
-    check(&mut pair, CheckOutcome::Passed);
-    assert!(!pair.nodes[BETA].has_unused_mounts(group_id()));
+    pair.settle();
+    let id = pair.start_check(BETA, &CheckWork::Mounts).unwrap();
+    pair.nodes[BETA].record_comparison(id, Vec::new());
+    pair.nodes[BETA].end_check(id);
+
+    pair.run(100);
+    assert_eq!(pair.start_check(BETA, &CheckWork::Mounts), None);
 }
 
 #[test]

@@ -3,13 +3,16 @@
 use super::{KEY, group, group_id, name};
 use crate::address::Outage;
 use crate::configure::GroupTraits;
+use crate::incidents::incident::IncidentTiming;
+use crate::incidents::tracker::DaemonStart;
 use crate::saved::SavedEvidence;
-use crate::{Observer, ObserverSettings};
+use crate::schedule::{CheckId, CheckPeriods, CheckWork, GroupActivity, Occasion};
+use crate::{DaemonOrigin, Observer, ObserverEvent, ObserverSettings};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_config::ServiceOptions;
 use systole_protocol::incident::DAY_MS;
-use systole_protocol::{ProbeMessage, samples};
+use systole_protocol::{FindingKind, ProbeMessage, samples};
 use systole_types::readiness::service::{ROUND, ServiceResponse, ServiceResults, ServiceTarget};
 use systole_types::{ClusterStatus, Moment};
 
@@ -46,8 +49,22 @@ fn new_observer(node: usize, saved: SavedEvidence, random: u64) -> Observer {
         keepalive: Duration::from_secs(60),
         round: ROUND,
         route_grace: Duration::ZERO,
+        periods: CheckPeriods::default(),
     };
-    Observer::new(settings, saved, random)
+    let timing = IncidentTiming {
+        grace_ms: 10_000,
+        settle_ms: 15_000,
+        head_start_ms: 15_000,
+    };
+    let origin = DaemonOrigin {
+        wall_ms: 0,
+        start: DaemonStart::Cold,
+        random,
+        new_groups: BTreeSet::new(),
+        findings: Vec::new(),
+        timing,
+    };
+    Observer::new(settings, saved, origin)
 }
 
 fn responses(targets: &BTreeSet<ServiceTarget>, response: ServiceResponse) -> ServiceResults {
@@ -92,14 +109,22 @@ impl Pair {
     }
 
     fn configure(&mut self, node: usize) {
+        let subjects: Vec<_> = self
+            .services
+            .iter()
+            .map(|it| FindingKind::MissingMount.of(it))
+            .collect();
         let traits = GroupTraits {
-            has_inventory: !self.services.is_empty(),
+            inventory_subjects: subjects.clone(),
+            service_count: self.services.len(),
+            watches_queues: true,
             is_edited: true,
             ..GroupTraits::default()
         };
         self.nodes[node].configure(&[group(&self.services)], &ServiceOptions::default(), |_| {
             traits.clone()
         });
+        self.nodes[node].set_subjects(subjects.into_iter().collect());
     }
 
     pub fn restart_daemon(&mut self, node: usize) {
@@ -176,7 +201,7 @@ impl Pair {
             results.extend(responses(&probe.targets, self.response));
             messages.extend(observer.record_probe(probe.address, results, None));
         }
-        for listing in observer.due_listings() {
+        for listing in observer.due_listings(&status) {
             messages.extend(observer.record_listing(&listing, [80].into(), BTreeSet::new()));
         }
         if let Some(response) = self.witness_response {
@@ -194,10 +219,35 @@ impl Pair {
     /// Returns the text of each node's finding.
     pub fn findings(&mut self) -> [Option<String>; 2] {
         [ALPHA, BETA].map(|node| {
-            let mut report = self.nodes[node].report();
-            self.outages.extend(report.outages);
-            report.findings.pop().map(|finding| finding.text)
+            let observer = &mut self.nodes[node];
+            observer.report();
+            while let Some(event) = observer.poll_event() {
+                if let ObserverEvent::OutageEnded(outage) = event {
+                    self.outages.push(outage);
+                }
+            }
+            observer
+                .findings()
+                .findings
+                .pop()
+                .map(|finding| finding.text)
         })
+    }
+
+    /// Starts the checks that are due, and ends all but the selected one.
+    pub fn start_check(&mut self, node: usize, work: &CheckWork) -> Option<CheckId> {
+        let status = self.status(node);
+        let mut selected = None;
+        for (id, due) in
+            self.nodes[node].take_checks(&status, Occasion::Round, |_| GroupActivity::default())
+        {
+            if due == *work {
+                selected = Some(id);
+            } else {
+                self.nodes[node].end_check(id);
+            }
+        }
+        selected
     }
 
     pub fn has_findings(&mut self) -> [bool; 2] {

@@ -3,6 +3,7 @@
 use super::pair::{ALPHA, BETA, Pair};
 use super::{group_id, name};
 use systole_types::readiness::service::ServiceResponse::{Open, Refused, Silent};
+use systole_types::status::ClientService;
 
 fn pair_with_a_closed_port() -> Pair {
     let mut pair = Pair::serving();
@@ -56,7 +57,7 @@ fn results_for_an_earlier_run_do_not_count() {
     pair.probe(ALPHA);
 
     pair.nodes[ALPHA].receive(&name("beta"), delayed);
-    assert!(!pair.has_findings()[ALPHA]);
+    assert_eq!(pair.nodes[ALPHA].worst_probe(), None);
 }
 
 #[test]
@@ -100,7 +101,7 @@ fn port_that_refuses_after_a_move_is_broken_by_it() {
     let status = pair.status(BETA);
     let beta = &mut pair.nodes[BETA];
     beta.begin_round(&status);
-    let broken = beta.broken_ports(&beta.due_listings()[0]);
+    let broken = beta.broken_ports(&beta.due_listings(&status)[0]);
     assert_eq!(
         (broken[0].at.port(), broken[0].worked_on.as_str()),
         (80, "alpha")
@@ -142,4 +143,36 @@ fn await_probe(pair: &mut Pair) -> u64 {
         pair.connections > before
     };
     (1..=10).find(has_probed).unwrap()
+}
+
+#[test]
+fn closed_port_is_reported_without_a_gap_through_a_move_and_a_restart() {
+    let events: [fn(&mut Pair); 2] = [
+        |pair| pair.start_on(BETA),
+        |pair| pair.restart_daemon(ALPHA),
+    ];
+    let mut pair = pair_with_a_closed_port();
+    for event in events {
+        event(&mut pair);
+        for _ in 0..20 {
+            pair.run(1);
+            assert_eq!(pair.has_findings(), [true, true]);
+        }
+    }
+}
+
+#[test]
+fn one_barred_prober_does_not_make_a_listening_group_down() {
+    for (for_witness, expected) in [(Open, None), (Silent, Some(ClientService::Unserved))] {
+        let mut pair = Pair::new();
+        pair.witness_response = Some(Open);
+        pair.settle();
+        pair.response = Silent;
+        pair.witness_response = Some(for_witness);
+        pair.settle();
+
+        let mut status = pair.status(ALPHA);
+        pair.nodes[ALPHA].complete(&mut status);
+        assert_eq!(status.groups[0].clients, expected);
+    }
 }

@@ -1,6 +1,6 @@
 //! Determines whether a group is available to clients and, if not, why.
 
-use systole_types::status::{GroupStatus, NodeStatus, PartitionStatus, PeerProblem};
+use systole_types::status::{ClientService, GroupStatus, NodeStatus, PartitionStatus, PeerProblem};
 use systole_types::{ClaimState, ClusterStatus, Fitness, NodeName, NodeState, UnknownLocation};
 
 /// The reason why one node does not run a group.
@@ -34,6 +34,11 @@ pub enum GroupAvailability {
 
 /// Returns the group's availability as seen from this node.
 pub fn availability(group: &GroupStatus, me: &NodeName) -> GroupAvailability {
+    match group.clients {
+        Some(ClientService::Unserved) => return GroupAvailability::Down,
+        Some(ClientService::Changing) => return GroupAvailability::Served,
+        Some(ClientService::Served { .. }) | None => {}
+    }
     if group.serving(me).next().is_some() || runs_beyond_reach(group).is_some() {
         return GroupAvailability::Served;
     }

@@ -55,6 +55,8 @@ pub enum ProblemCause {
     GroupRestart,
     Switchover,
     Reconfiguration,
+    /// The group serves, although one of its services has not finished starting.
+    ServiceStarting(String),
     NodeUnseen(NodeName),
     /// The node is booting, or its daemon is restarting or running its first checks.
     NodeStarting(NodeName),
@@ -93,6 +95,7 @@ impl ProblemCause {
                 | Self::GroupRestart
                 | Self::Switchover
                 | Self::Reconfiguration
+                | Self::ServiceStarting(_)
                 | Self::NodeUnseen(_)
                 | Self::NodeStarting(_)
         )
@@ -172,6 +175,7 @@ impl ProblemCause {
             Self::GroupRestart => "restart by an operator".to_owned(),
             Self::Switchover => "switchover".to_owned(),
             Self::Reconfiguration => format!("a configuration change {is} unfinished"),
+            Self::ServiceStarting(group) => format!("a service of {group} {is} slow to start"),
             Self::NodeUnseen(node) => format!("{node} {is} missing"),
             Self::NodeStarting(node) if is_over => format!("{node} started"),
             Self::NodeStarting(node) => format!("{node} is still starting"),

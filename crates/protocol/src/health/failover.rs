@@ -10,7 +10,7 @@ use std::fmt;
 use systole_types::grant::GrantArbiter;
 use systole_types::readiness::SafeguardHealth;
 use systole_types::readiness::node::GroupReadiness;
-use systole_types::status::{GroupStatus, NodeStatus};
+use systole_types::status::{DetectionTime, GroupStatus, NodeStatus};
 use systole_types::{ClusterStatus, Fitness, LeaderState, NodeName, NodeState};
 
 /// The readiness of the cluster for a failover.
@@ -112,6 +112,18 @@ pub(super) fn readiness<'a>(
             .iter()
             .try_fold(0, |longest, group| Some(detection_ms(group)?.max(longest))),
     }
+}
+
+/// Returns the time until a failover of the group would begin, unless none would.
+pub fn promised_detection(
+    group: &GroupStatus,
+    status: &ClusterStatus,
+    findings: &[Finding],
+) -> Option<DetectionTime> {
+    if status.is_in_maintenance(&group.key) || blocker(group, status, findings).is_some() {
+        return None;
+    }
+    group.network.as_ref()?.detection
 }
 
 fn unverified_standby(group: &GroupStatus) -> Option<&NodeName> {

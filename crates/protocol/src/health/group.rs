@@ -2,13 +2,14 @@
 
 use super::availability::runs_beyond_reach;
 use super::{ProblemCause, StatusProblem, degraded, down, joined, readiness, switchover};
+use crate::FindingKind;
 use crate::text::{quoted, several};
 use crate::time::{LocalTimestamp, span};
 use systole_types::node_check::{CheckFailures, NodeCheckStatus};
 use systole_types::replication::DetailKind;
 use systole_types::status::{
-    FollowStatus, GroupStatus, NodeDetail, PartitionStatus, ReplicationStatus, StartDelay,
-    UptimePeriod,
+    ClientService, FollowStatus, GroupStatus, NodeDetail, PartitionStatus, ReplicationStatus,
+    StartDelay, UptimePeriod,
 };
 use systole_types::{ClaimState, Fitness, LeaderState, NodeName, UnknownLocation, WarmState};
 
@@ -341,11 +342,13 @@ impl ReportedGroup<'_> {
                      haresources, run `systole status` on {node}"
                 ).because(self.unfit(node))
             }
-            Some(CheckFailures { prefers: 1.., .. }) => {
-                degraded!(
+            Some(CheckFailures { prefers: 1.., .. }) if !self.group.accepts_preference => {
+                let problem = degraded!(
                     "{name} would run on {node} only as a last resort: a `prefers=` check fails there. For the output \
                      of that check from haresources, run `systole status` on {node}"
-                ).because(self.unfit(node))
+                ).because(self.unfit(node));
+                let key = Some(FindingKind::Preference.of(name).short());
+                StatusProblem { key, ..problem }
             }
             Some(_) => return None,
         })
@@ -418,7 +421,16 @@ impl ReportedGroup<'_> {
                 "{name}: a stop failed on {node}, so no other node may start it. Stop the group there manually, \
                  then run on {node}: systole cleanup{argument}"
             ).because(ProblemCause::ServiceFailed(name.to_string())),
+            (None, None) if group.clients == Some(ClientService::Changing) => degraded!(
+                "it is not known where {name} runs, until all nodes have the same configuration"
+            ).because(ProblemCause::Reconfiguration),
             (None, None) => self.without_active_node(),
+            (Some(node), _) if group.clients == Some(ClientService::Unserved) => {
+                down!("{name} runs on {node}, but none of its ports answers")
+            }
+            (Some(node), _) if group.clients.is_some() && group.serving(self.me).next().is_some() => {
+                self.serves_while_starting(node)
+            }
             (Some(node), _) if able().all(|node| group.starting.contains(node)) => {
                 down!("{name} is not up yet: {node} is trying to start it")
             }
@@ -434,6 +446,19 @@ impl ReportedGroup<'_> {
             }
             (Some(_), _) => return None,
         })
+    }
+
+    fn serves_while_starting(&self, node: &NodeName) -> StatusProblem {
+        let name = self.name;
+        let detail = if node == self.me {
+            format!(": {}", self.group.why)
+        } else {
+            format!("; for details, run on {node}: systole status")
+        };
+        degraded!(
+            "{name} serves its clients, but {node} is still starting one of its services{detail}"
+        )
+        .because(ProblemCause::ServiceStarting(name.to_owned()))
     }
 
     /// Describes a group that no reachable node runs, without claiming that it is down unless that

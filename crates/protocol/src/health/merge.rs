@@ -2,7 +2,7 @@
 //! that is at least as severe, so the exit status stays the same.
 
 use super::availability::is_cut_off;
-use super::{ProblemCause, StatusProblem, degraded, joined};
+use super::{ProblemCause, ProblemKind, StatusProblem, degraded, joined, worst};
 use crate::{FindingKind, exit};
 use systole_types::{ClusterStatus, Fitness, NodeName, NodeState};
 
@@ -17,6 +17,7 @@ pub(super) fn by_cause(problems: &mut Vec<StatusProblem>, status: &ClusterStatus
     if is_starting_up(status) {
         merge_start(problems);
     }
+    merge_change(problems);
 
     let mut index = problems.len();
     while index > 0 {
@@ -63,6 +64,41 @@ fn merge_start(problems: &mut Vec<StatusProblem>) {
     problems.retain(|problem| {
         !problem.cause.is_after_effect() && !matches!(problem.cause, ProblemCause::NodeStarting(_))
     });
+}
+
+/// Lets the line of a change in progress stand for all that the change causes itself.
+fn merge_change(problems: &mut Vec<StatusProblem>) {
+    let Some(index) = problems
+        .iter()
+        .position(|it| it.code == 0 && has_kind(it, FindingKind::OpenChange))
+    else {
+        return;
+    };
+
+    let mut line = problems.remove(index);
+    let effects: Vec<_> = problems
+        .extract_if(.., |it| follows_from_change(it))
+        .collect();
+    line.code = worst(&effects);
+    line.cause = ProblemCause::Reconfiguration;
+    if effects.iter().any(StatusProblem::is_pending) {
+        line.kind = ProblemKind::Pending;
+    }
+    problems.insert(0, line);
+}
+
+fn follows_from_change(problem: &StatusProblem) -> bool {
+    use ProblemCause::{NodeStarting, Reconfiguration, ServiceStarting};
+    problem.code == exit::DEGRADED
+        && (matches!(
+            problem.cause,
+            NodeStarting(_) | Reconfiguration | ServiceStarting(_)
+        ) || has_kind(problem, FindingKind::Configuration)
+            || has_kind(problem, FindingKind::UnverifiedChange))
+}
+
+fn has_kind(problem: &StatusProblem, kind: FindingKind) -> bool {
+    problem.key.as_ref().is_some_and(|key| kind.has_key(key))
 }
 
 fn explains(cause: &ProblemCause, effect: &ProblemCause, me: &NodeName) -> bool {

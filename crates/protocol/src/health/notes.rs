@@ -3,7 +3,7 @@
 
 use super::readiness::is_standby;
 use crate::text::several;
-use crate::{Finding, NodeFindings};
+use crate::{Finding, FindingKind, NodeFindings};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use systole_types::{ClusterStatus, NodeName};
@@ -70,6 +70,8 @@ pub enum UnverifiedKind {
     Difference,
     /// This node runs a version that sends no inventory, or compares none.
     Inventory,
+    /// This standby has not been compared with the active node yet.
+    Comparison,
     /// Clients may not follow a `route=`. The subject is the whole phrase.
     Route,
     /// A kind that a later version has added.
@@ -100,6 +102,15 @@ impl ClusterNotes {
         found: &NodeFindings,
     ) -> ClusterNotes {
         for group in &status.groups {
+            for checks in group.checks.iter().filter(|_| group.accepts_preference) {
+                if checks.failures.is_some_and(|failures| failures.prefers > 0) {
+                    let key = FindingKind::Preference.of(group.label()).short();
+                    self.accepted.insert(AcceptedFinding {
+                        key,
+                        node: checks.node.clone(),
+                    });
+                }
+            }
             for entry in group
                 .readiness
                 .iter()
@@ -156,6 +167,11 @@ impl ClusterNotes {
         }
         if let Some(items) = self.all_subjects(UnverifiedKind::Difference) {
             parts.push(format!("what differs from the active node: {items}"));
+        }
+        if let Some(nodes) = self.subjects(UnverifiedKind::Comparison) {
+            parts.push(format!(
+                "the files and mounts of {nodes}, until their first comparison"
+            ));
         }
         if let Some(nodes) = self.subjects(UnverifiedKind::Inventory) {
             parts.push(format!(

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-const SOCK_DIAG_BY_FAMILY: u16 = 20;
+pub(super) const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const TCP_ESTABLISHED: u32 = 1;
 const TCP_CLOSE_WAIT: u32 = 8;
-const TCP_LISTEN: u32 = 10;
+pub(super) const TCP_LISTEN: u32 = 10;
 /// The size of `struct inet_diag_req_v2`.
 const REQUEST_SIZE: usize = 56;
 // Offsets in `struct inet_diag_msg`.
@@ -60,11 +60,11 @@ pub struct WaitingConnection {
     pub remote: SocketAddr,
 }
 
-/// Returns the connections that wait at these ports, including those whose clients have given up.
+/// Returns the connections that wait at any port, including those whose clients have given up.
 ///
 /// # Errors
 /// Fails if the kernel lacks the `tcp_diag` module.
-pub fn waiting_connections(ports: &BTreeSet<u16>) -> io::Result<BTreeSet<WaitingConnection>> {
+pub fn waiting_connections() -> io::Result<BTreeSet<WaitingConnection>> {
     // Listing connections costs far more than listing listeners.
     let mut with_queue = BTreeSet::new();
     for listener in list(TCP_LISTEN, 0, 0)? {
@@ -74,7 +74,7 @@ pub fn waiting_connections(ports: &BTreeSet<u16>) -> io::Result<BTreeSet<Waiting
     }
 
     let mut waiting = BTreeSet::new();
-    for &port in with_queue.intersection(ports) {
+    for port in with_queue {
         let open = list(TCP_ESTABLISHED, port, 0)?;
         for TcpSocket {
             local,

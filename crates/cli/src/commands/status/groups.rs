@@ -52,7 +52,9 @@ pub fn groups(
         let unready = is_unready_standby(group, findings);
         let cells = cells(group, status, unready);
         let mut notes = String::new();
-        if !group.why.is_empty() && !unready {
+        // The problem at the top of the status has the cause of a failure.
+        let is_explained = unready || group.failure.is_some() && group.here == ClaimState::Idle;
+        if !group.why.is_empty() && !is_explained {
             // The reason for a finished start or move, such as a dead peer, may no longer apply.
             let has_moved_away = group.here == ClaimState::Idle && !group.active_nodes.is_empty();
             let is_past = group.here == ClaimState::Running && group.left_failed.is_none()
@@ -64,7 +66,7 @@ pub fn groups(
             );
             let _ = writeln!(notes, "    {}", paint(&why, DIM, colour));
         }
-        if let Some(detection) = group.network.as_ref().and_then(|network| network.detection) {
+        if let Some(detection) = promised_detection(group, status, findings) {
             let _ = writeln!(
                 notes,
                 "    {}",
@@ -159,6 +161,7 @@ fn cells(group: &GroupStatus, status: &ClusterStatus, unready: bool) -> [TableCe
             &format!("a stop failed on {}", joined(&group.blocked_on)),
             RED,
         ),
+        ([], _) if group.clients == Some(ClientService::Changing) => plain("being changed", YELLOW),
         ([], _) if group.stopped => plain("stopped", YELLOW),
         ([], _) if group.left_failed.is_some() => plain("failed here", RED),
         ([], ClaimState::Running) if group.starting.is_empty() => {
@@ -177,6 +180,9 @@ fn cells(group: &GroupStatus, status: &ClusterStatus, unready: bool) -> [TableCe
         ([], ClaimState::Want) => plain("not running yet", RED),
         ([], _) if group.elsewhere.is_some() => plain("on no reachable node", RED),
         ([], _) => plain("not running", RED),
+        ([one], _) if group.clients == Some(ClientService::Unserved) => {
+            plain(&format!("on {one}, not answering"), RED)
+        }
         ([one], _) => plain(&format!("on {one}"), GREEN),
         (many, _) => plain(&format!("on {} AT ONCE", joined(many.iter().copied())), RED),
     };

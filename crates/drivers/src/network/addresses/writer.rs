@@ -4,12 +4,13 @@
 use crate::network::error::NetworkError;
 use crate::network::kernel::{self, netlink};
 use crate::network::reporter::NetworkReporter;
-use crate::reports::{FindingSource, TaskReport};
+use crate::reports::TaskReport;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::slice::from_ref;
 use std::time::{Duration, Instant};
+use systole_observer::findings::FindingSource;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::{FindingDetail, PermanentAddress};
 use systole_sys::netlink::{AddOutcome, FOREVER, InterfaceAddress};

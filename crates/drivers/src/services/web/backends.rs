@@ -1,9 +1,8 @@
 //! The backends that a web server expects on its own machine, such as PHP-FPM or an application on
 //! a loopback port.
 
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::{fmt, io};
+use std::io;
 use systole_host::machine::listening;
 use systole_protocol::web::LocalBackend;
 

@@ -4,10 +4,8 @@ use super::config::read_file;
 use crate::http::certificate::Certificate;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
-use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
-use systole_protocol::time::LocalTimestamp;
 use systole_protocol::web::CertificateFault;
 use systole_sys::wait::wall_ms;
 

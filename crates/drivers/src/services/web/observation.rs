@@ -4,10 +4,9 @@ use super::discovery::ServerPorts;
 use super::request::Response;
 use crate::services::web::certificate::validity_fault;
 use crate::services::web::request::send_request;
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use systole_protocol::web::{Answer, ClientRequest, Observation, ServedCertificate};
+use tokio::task::JoinSet;
 
 /// Makes the request.
 pub async fn observe(request: ClientRequest, limit: Duration) -> Observation {
@@ -25,6 +24,15 @@ pub async fn observe(request: ClientRequest, limit: Duration) -> Observation {
         answer,
         certificate,
     }
+}
+
+/// Makes the requests at the same time.
+pub async fn observe_all(requests: Vec<ClientRequest>, limit: Duration) -> Vec<Observation> {
+    let mut running = JoinSet::new();
+    for request in requests {
+        running.spawn(observe(request, limit));
+    }
+    running.join_all().await
 }
 
 /// Makes the request, and repeats it with or without TLS if the answer suggests the other.

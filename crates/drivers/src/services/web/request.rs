@@ -4,12 +4,11 @@
 use crate::http::certificate::Certificate;
 use crate::http::probe::Probe;
 use crate::http::{Method, tls};
-use rustls_pki_types::{DnsName, ServerName};
-use serde::{Deserialize, Serialize};
+use rustls_pki_types::ServerName;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 use systole_protocol::web::{Answer, ClientRequest};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -4,10 +4,10 @@ use super::*;
 use crate::notify::deliver::DeliveryTiming;
 use crate::peer_messages::PeerSender;
 use crate::persist::history::EventHistory;
-use crate::readiness::ProfileExchange;
+use crate::shared_observer::SharedObserver;
 use systole_config::Webhook;
-use systole_drivers::reports::FindingOrigin;
 use systole_drivers::testing::{LONG, configuration, write_script};
+use systole_observer::findings::FindingOrigin;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::Sender;
@@ -108,10 +108,10 @@ fn channels(startup: &StartupMessage, reports: UnboundedSender<TaskReport>) -> N
     };
     NotifyChannels {
         request_sender: channel(1).0,
-        found: watch::Sender::default().subscribe(),
+        observer: SharedObserver::open(startup, Vec::new(), others.clone(), unbounded_channel().0),
         history: EventHistory::open(startup, unbounded_channel().0, unbounded_channel().0),
         routes: crate::routes::ClientRoutes::new("/nonexistent".as_ref()),
-        profiles: ProfileExchange::new(startup, others.clone()),
+
         others,
         reports,
     }

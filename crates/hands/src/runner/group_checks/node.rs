@@ -41,6 +41,8 @@ struct CheckedGroup {
     key: String,
     label: String,
     checks: BTreeMap<usize, NodeCheck>,
+    /// `#@ accept` covers its `prefers=` checks. Their failures still decide where it runs.
+    accepts_preference: bool,
 }
 
 impl CheckedGroup {
@@ -133,6 +135,7 @@ impl NodeChecks {
             key: group.key.clone(),
             label: group.label.clone(),
             count: group.checks.len(),
+            accepts_preference: group.accepts_preference,
             latest: BTreeMap::new(),
             reports: self.reports.clone(),
         });
@@ -202,6 +205,9 @@ fn checked_groups(configuration: &Configuration) -> BTreeMap<GroupId, CheckedGro
             key: settings.key.clone(),
             label: settings.label().to_owned(),
             checks,
+            accepts_preference: FindingKind::Preference
+                .of(settings.label())
+                .is_accepted(&configuration.accepted),
         };
         all.insert(group.id, checked);
     }
@@ -331,6 +337,7 @@ struct GroupResults {
     key: String,
     label: String,
     count: usize,
+    accepts_preference: bool,
     /// The failure, if any, of each check that has run, by its index.
     latest: BTreeMap<usize, Option<FailedCheck>>,
     reports: UnboundedSender<TaskReport>,
@@ -358,7 +365,11 @@ impl GroupResults {
                 check.kind.name()
             )
         });
-        let text = reason.as_ref().map(|reason| format!("{label}: {reason}"));
+        let is_accepted = self.accepts_preference && check.kind == NodeCheckKind::Prefers;
+        let text = reason
+            .as_ref()
+            .filter(|_| !is_accepted)
+            .map(|reason| format!("{label}: {reason}"));
         self.send(TaskReport::group_problem(key, &self.key, text));
         let failure = reason.map(|reason| FailedCheck {
             kind,
@@ -425,6 +436,7 @@ mod tests {
             label: group.label().to_owned(),
             key: group.key,
             count: 2,
+            accepts_preference: false,
             latest: BTreeMap::new(),
             reports,
         };

@@ -1,0 +1,104 @@
+//! Where the verdict differs from the state of the services.
+
+use super::pair::{ALPHA, BETA, Pair};
+use super::{group_id, name};
+use crate::clients::StartSample;
+use systole_protocol::exit::{DEGRADED, DOWN};
+use systole_protocol::health::{VerdictInput, verdict};
+use systole_protocol::web::Answer;
+use systole_protocol::{Finding, FindingKind};
+use systole_types::node_check::{CheckFailures, NodeCheckStatus};
+use systole_types::status::ClientService;
+use systole_types::{ClusterStatus, Fitness};
+
+fn codes(pair: &Pair, node: usize, mut status: ClusterStatus) -> Vec<u8> {
+    let observer = &pair.nodes[node];
+    observer.complete(&mut status);
+    let problems = verdict(VerdictInput::new(&status, &observer.findings(), 0)).problems;
+    problems.iter().map(|problem| problem.code).collect()
+}
+
+#[test]
+fn only_a_page_or_a_trusted_port_shows_service() {
+    for (statuses, trusts_ports, expected) in [
+        (&[301, 200][..], false, true),
+        (&[301], true, false),
+        (&[200, 502], true, false),
+        (&[], true, true),
+        (&[], false, false),
+    ] {
+        let answers = statuses.iter().copied().map(Answer::Status).collect();
+        let sample = StartSample {
+            is_listening: true,
+            trusts_ports,
+            answers,
+        };
+        assert_eq!(sample.shows_service(), expected, "{sample:?}");
+        assert!(
+            !StartSample {
+                is_listening: false,
+                ..sample
+            }
+            .shows_service()
+        );
+    }
+}
+
+#[test]
+fn word_of_the_active_node_expires() {
+    let mut pair = Pair::serving();
+    let mut status = pair.status(BETA);
+    status.groups[0].starting.push(name("alpha"));
+    pair.nodes[BETA].receive_clients(
+        name("alpha"),
+        vec![(group_id(), ClientService::Served { for_ms: u64::MAX })],
+    );
+    for code in [DEGRADED, DOWN] {
+        pair.run(4);
+        assert_eq!(codes(&pair, BETA, status.clone()), [code]);
+    }
+}
+
+#[test]
+fn half_of_an_apply_is_one_line_unless_the_group_has_failed() {
+    let mut pair = Pair::serving();
+    let mut status = pair.status(BETA);
+    status.groups[0].active_nodes.clear();
+    status.nodes[1].same_configuration = Some(false);
+    assert_eq!(codes(&pair, BETA, status.clone()), [DOWN, DEGRADED]);
+
+    pair.nodes[BETA].open_finding(Finding {
+        remark: true,
+        ..Finding::new(FindingKind::OpenChange, "in progress")
+    });
+    assert_eq!(codes(&pair, BETA, status.clone()), [DEGRADED]);
+    status.groups[0].fitness = Fitness::Failed;
+    assert_eq!(codes(&pair, BETA, status)[0], DOWN);
+}
+
+#[test]
+fn accepted_preference_degrades_nothing_but_a_failed_need_does() {
+    let mut pair = Pair::serving();
+    for (accepted, needs, lines) in [
+        ("preference:other", 0, 1),
+        ("preference:backup", 0, 0),
+        ("preference", 1, 1),
+    ] {
+        let mut status = pair.status(ALPHA);
+        let failures = Some(CheckFailures {
+            needs,
+            prefers: 1,
+            weight: None,
+        });
+        status.groups[0].name = Some("backup".into());
+        status.groups[0].checks = vec![NodeCheckStatus {
+            node: name("beta"),
+            me: false,
+            failures,
+        }];
+        pair.nodes[ALPHA]
+            .findings
+            .set_accepted(vec![accepted.into()]);
+        assert_eq!(codes(&pair, ALPHA, status).len(), lines, "{accepted}");
+    }
+}
