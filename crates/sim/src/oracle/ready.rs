@@ -6,10 +6,12 @@ use crate::clock::SECOND;
 use crate::run::{check_served, nanos};
 use crate::script::LastingFault;
 use crate::world::SimWorld;
-use systole_types::readiness::service::{MISSES, ROUND};
 
 /// The interval at which each node's status is checked for problems.
 const STEP: u64 = SECOND / 4;
+/// The time in which the slowest check reports a fault of a service: 8 s to notice a changed file, 15 s to confirm
+/// the failure, and a round before each of those three steps.
+pub(super) const FINDING_TIME: u64 = 29 * SECOND;
 
 /// Checks, on a copy of the simulation, that a cluster which reports no problem survives the loss
 /// of a node. After a violation the copy replaces `world`, so that its trace is shown.
@@ -29,9 +31,9 @@ fn lose_node_if_fine(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     // Wait for two check intervals. The witness store is checked at most every two seconds, even if
     // `deadtime` is shorter.
     let lifetime = 2 * nanos(world.plan.timing().deadtime()).max(2 * SECOND);
-    // The service probe needs several rounds to report a failure.
+
     let probing = if world.has_service_fault() {
-        u64::from(MISSES) * nanos(ROUND)
+        FINDING_TIME
     } else {
         0
     };
