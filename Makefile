@@ -56,7 +56,7 @@ export CHAOS_SERIAL = 1
 # The number of seeds of each kind in make sim, and the first one. Data seeds are slow, so it runs a fifth as many.
 SIM_SEEDS = 20000
 SIM_FROM = 0
-SIM_KINDS = plain data harmless bystander moves host-probe ready outage changes scopes
+SIM_KINDS = plain data harmless bystander moves host-probe ready outage changes observer scopes
 # Of the exhaustive cases (scopes), it runs one in every SIM_STRIDE.
 SIM_STRIDE = 50
 SIMULATOR = cargo run --locked --profile sim --package systole-seeds --
@@ -282,7 +282,7 @@ sim: ## simulate clusters with random faults and check the invariants (options: 
 	@failed=; for kind in $(SIM_KINDS); do \
 		case $$kind in \
 		scopes) arguments="scopes --stride $(SIM_STRIDE)";; \
-		data) arguments="check --data --from $(SIM_FROM) --seeds $$(($(SIM_SEEDS) / 5))";; \
+		data|observer) arguments="check --$$kind --from $(SIM_FROM) --seeds $$(($(SIM_SEEDS) / 5))";; \
 		*) arguments="check --$$kind --from $(SIM_FROM) --seeds $(SIM_SEEDS)";; \
 		esac; \
 		$(SIMULATOR) $$arguments --jobs $$(nproc) || failed="$$failed $$kind"; \

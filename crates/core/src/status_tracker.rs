@@ -30,7 +30,7 @@ const REPEATS: usize = 3;
 const ROUND: Duration = Duration::from_secs(10);
 
 /// Follows a cluster, and adds uptimes, peer versions and safeguard checks to its status.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct StatusTracker {
     version: String,
     keys: Option<KeyUse>,
@@ -55,7 +55,7 @@ pub struct StatusTracker {
 }
 
 /// The software version and keys that a peer has reported since its daemon last started.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct PeerInfo {
     generation: Option<Generation>,
     version: String,

@@ -22,6 +22,7 @@ mod rounds;
 mod standby;
 mod starting;
 mod tasks;
+mod unrouted;
 mod verification;
 mod waiting;
 
@@ -60,6 +61,7 @@ pub struct Readiness {
     observer: SharedObserver,
     service_addresses: Locked<Arc<BTreeSet<IpAddr>>>,
 
+    address_paths: Locked<unrouted::AddressPaths>,
     pub profiles: request::ProfileExchange,
     inventories: Inventories,
     pub routes: ClientRoutes,
@@ -94,6 +96,7 @@ impl Readiness {
             routes: ClientRoutes::new(&startup.run_dir),
             observer,
             service_addresses: Locked::default(),
+            address_paths: Locked::default(),
             peers,
             witness: match &startup.configuration.witness {
                 Some(WitnessConfig::Machine { name, .. }) => Some(name.clone()),
@@ -119,7 +122,10 @@ impl Readiness {
 
     /// Records the beginning of a job.
     pub fn job_begun(&self, job: &Job) {
-        self.observer().job_begun(job);
+        let is_held = self
+            .runner(job.group)
+            .is_some_and(|runner| runner.is_held());
+        self.observer().job_begun(job, is_held);
         self.follow_start(job.group);
     }
 

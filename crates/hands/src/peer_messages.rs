@@ -11,7 +11,6 @@ use systole_protocol::incident::IncidentRecord;
 use systole_protocol::{
     NodeFacts, ProbeMessage, ProbeReply, ProbeRequest, RouteReport, ServedRecord,
 };
-use systole_types::readiness::service::ServiceTarget;
 use systole_types::status::ClientService;
 use systole_types::{ClusterSettings, GroupId, MessageBody, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
@@ -265,6 +264,8 @@ impl PeerSender {
 #[cfg(test)]
 #[test]
 fn messages_round_trip_and_unknown_ones_are_ignored() {
+    use systole_types::readiness::service::ServiceTarget;
+
     for message in [
         PeerMessage::Newest(17),
         PeerMessage::Notified(vec![1, u32::MAX]),

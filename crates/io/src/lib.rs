@@ -11,4 +11,5 @@ pub mod account;
 pub mod disk;
 pub mod executable;
 pub mod files;
+pub mod mounts;
 pub mod process;

@@ -1,9 +1,10 @@
 //! Decides whether clients are served where the state of the services would mislead: a group may serve while
 //! one of its members starts, and may run without serving. The active node judges, and tells its peers.
 
+use crate::state::group::{CONFIRMATION, StartRequests};
 use crate::{Observer, ObserverMessage};
 use std::collections::BTreeMap;
-use std::mem::{Discriminant, discriminant};
+use std::mem::discriminant;
 use std::time::Duration;
 use systole_protocol::time::ms;
 use systole_protocol::web::Answer;
@@ -13,8 +14,6 @@ use systole_types::{
     ClaimState, ClusterStatus, Fitness, GroupId, Job, JobKind, Moment, NodeName, NodeState,
 };
 
-/// Requests must succeed for this long, because a restart may not have stopped the server yet.
-const CONFIRMATION: Duration = Duration::from_secs(1);
 /// The pauses between requests, before and after that. A long start gets the longer one too.
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
 const LONG_PAUSE: Duration = Duration::from_secs(1);
@@ -23,31 +22,6 @@ const LONG_START: Duration = Duration::from_secs(10);
 const LIFETIME_ROUNDS: u32 = 3;
 /// The groups that fit one datagram. For any others, the state of the services decides on all nodes.
 const GROUPS_MAX: usize = 16;
-
-/// The results of the requests to a group that is starting on this node.
-#[derive(Debug, Clone)]
-pub(crate) struct StartRequests {
-    began: Moment,
-    /// The time of the next request.
-    due: Moment,
-    /// The times of the first and the last in the current series of successful requests.
-    answered: Option<(Moment, Moment)>,
-}
-
-impl StartRequests {
-    fn served_since(&self) -> Option<Moment> {
-        let (first, last) = self.answered?;
-        (last.since(first) >= CONFIRMATION).then_some(first)
-    }
-}
-
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ClientExchange {
-    /// What the peers were last told, without the times.
-    sent: Vec<(GroupId, Discriminant<ClientService>)>,
-    repeats_left: u32,
-    received: BTreeMap<NodeName, (Moment, BTreeMap<GroupId, ClientService>)>,
-}
 
 /// What a look at a starting group has shown.
 #[derive(Debug, Clone, Default)]
@@ -81,7 +55,7 @@ impl StartSample {
 }
 
 impl Observer {
-    pub(crate) fn follow_job(&mut self, job: &Job) {
+    pub(crate) fn follow_job(&mut self, job: &Job, is_held: bool) {
         let Some(group) = self.groups.get_mut(&job.group) else {
             return;
         };
@@ -90,7 +64,7 @@ impl Observer {
             // Only with a second service can one serve while another starts. An edit may also add an address.
             JobKind::Start if group.traits.service_count > usize::from(!group.state.is_edited) => {
                 // Most first starts end sooner, and then need no request.
-                let delay = if job.restart {
+                let delay = if is_held {
                     Duration::ZERO
                 } else {
                     CONFIRMATION

@@ -2,44 +2,14 @@
 
 use crate::Observer;
 use crate::address::{AddressRoute, ServiceAddress};
-use crate::findings::CheckedPart;
-use crate::group::ObservedGroup;
+use crate::group::{GroupTraits, ObservedGroup};
 use crate::incidents::incident::IncidentTiming;
 use crate::saved::StoredProbe;
+use crate::state::findings::CheckedPart;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 use systole_config::{AddressSpec, Resource, ResourceGroup, ServiceOptions};
-use systole_protocol::{AddressKey, FindingKey};
+use systole_protocol::AddressKey;
 use systole_types::GroupId;
-
-/// What only the drivers know of a group.
-#[derive(Debug, Clone, Default)]
-pub struct GroupTraits {
-    /// The group's `route=`, unless that has no public ports.
-    pub route: Option<AddressRoute>,
-    /// The time that the services have to open their ports.
-    pub start_timeout: Duration,
-    /// The names or addresses that clients use, if the group has a `route=` and may run here.
-    pub route_subject: Option<String>,
-    /// Whether that route is new, or has changed.
-    pub is_route_edited: bool,
-    /// Whether a switchover forwards the clients that have an old DNS answer.
-    pub forwards: bool,
-    /// The keys of the findings of its services' preflight checks, and of their inventories.
-    pub service_subjects: Vec<FindingKey>,
-    pub inventory_subjects: Vec<FindingKey>,
-    pub service_count: usize,
-    pub is_warm: bool,
-    /// The longest `monitor=` of its services.
-    pub monitor_period: Duration,
-    /// Whether it has a web server or a `check=`.
-    pub has_profile: bool,
-    /// Whether a hang of one of its services would show first in the queue of its sockets.
-    pub watches_queues: bool,
-
-    /// Whether this configuration has changed the group's definition.
-    pub is_edited: bool,
-}
 
 impl Observer {
     /// Takes over the groups of a configuration, and its `defaults` for services.

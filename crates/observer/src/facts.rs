@@ -6,7 +6,7 @@ use std::time::Duration;
 use systole_protocol::health::readiness::is_standby;
 use systole_protocol::{Finding, FindingKind, IpFamily, NodeFacts};
 use systole_types::util::text::clean;
-use systole_types::{ClusterStatus, Moment, NodeName};
+use systole_types::{ClusterStatus, NodeName};
 
 /// Unchanged facts are repeated at this interval, because any message may be lost.
 const REPEAT: Duration = Duration::from_secs(60);
@@ -16,20 +16,6 @@ const GROUPS_MAX: usize = 16;
 const NAME_BYTES: usize = 60;
 /// A peer that sends facts at all has done so by this round.
 const FIRST_ROUNDS: u64 = 5;
-
-/// The facts that this node has sent, and what it compares those of its peers with.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct FactExchange {
-    /// Whether this node has a `#@ notify` line.
-    has_recipients: bool,
-    sent: Option<(Moment, NodeFacts)>,
-    /// The peers that run a group whose standby this node is.
-    active_peers: BTreeSet<NodeName>,
-    /// The live peers that understand the observer's messages. Only they report their readiness.
-    pub listeners: BTreeSet<NodeName>,
-    /// The round in which those last changed.
-    listeners_since: u64,
-}
 
 impl Observer {
     /// Sends this node's facts if they have changed, and requests those that it lacks.

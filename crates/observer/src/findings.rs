@@ -8,16 +8,15 @@
 //! something that a reload can remove must also be listed in `Inbox::subjects`.
 
 mod readiness;
-mod subjects;
 
-use crate::checks::FailingChecks;
+pub use crate::state::findings::{CheckedPart, FindingOrigin, FindingSource};
+
 use crate::{Observer, ObserverEvent};
-use std::collections::{BTreeMap, BTreeSet};
-use subjects::FindingSubjects;
+use std::collections::BTreeSet;
 use systole_protocol::ServiceState::{Starting, Stopping};
 use systole_protocol::time::ms;
 use systole_protocol::{Finding, FindingDetail, FindingKey, FindingKind, NodeFindings};
-use systole_types::{GroupId, Moment};
+use systole_types::GroupId;
 
 /// A start or stop is reported only once it has taken this long.
 const LONG_MS: u64 = 10_000;
@@ -27,110 +26,6 @@ const SAVED_KINDS: [FindingKind; 3] = [
     FindingKind::PublicProbe,
     FindingKind::ServiceProbe,
 ];
-
-/// The source whose list [`Observer::report_findings`] replaces.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FindingOrigin {
-    /// A check that can have only the finding with this key.
-    Check(FindingKey),
-
-    FenceSettings,
-}
-
-/// A monitor that reports all its current problems as one list.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FindingSource {
-    AddressConflicts,
-    Fixed,
-    Routes,
-    /// The state of a resource, identified by its group and position.
-    Service((GroupId, usize)),
-    /// The running start or stop of a resource.
-    Job((GroupId, usize)),
-    /// The failure of a resource that the supervisor restarts.
-    Repair((GroupId, usize)),
-    /// The pending health check of a resource.
-    HealthCheck((GroupId, usize)),
-}
-
-/// The scope of a set of readiness checks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CheckedPart {
-    /// The `route=` of a group.
-    Route(GroupId),
-    Node,
-    Group(GroupId),
-}
-
-#[derive(Debug, Clone, Default)]
-pub(crate) struct OpenFindings {
-    open: Vec<Finding>,
-    /// The keys of those that only an earlier daemon has seen.
-    inherited: BTreeSet<FindingKey>,
-    /// The problems that each monitor currently reports, and when its list last changed.
-    listed: BTreeMap<FindingSource, (Moment, Vec<FindingDetail>)>,
-    /// The finding of a normal boot, which is neither logged nor notified.
-    booting: Option<Finding>,
-    pub failing: FailingChecks,
-    subjects: FindingSubjects,
-    /// The parts whose first checks have finished.
-    checked: BTreeSet<CheckedPart>,
-    /// The keys of `#@ accept`.
-    accepted: Vec<String>,
-    /// Whether the readiness that the core knows may be outdated.
-    has_changed: bool,
-}
-
-impl OpenFindings {
-    pub(crate) fn new(at_start: Vec<Finding>, saved: &[Finding]) -> OpenFindings {
-        let mut findings = OpenFindings {
-            open: at_start,
-            ..OpenFindings::default()
-        };
-        for finding in saved {
-            findings.failing.inherit(finding.about.clone());
-            findings.add(finding.clone());
-            findings.inherited.insert(finding.about.clone());
-        }
-        // The first configuration then ends those whose subjects it lacks.
-        findings.subjects.replace(findings.inherited.clone());
-        findings
-    }
-
-    pub(crate) fn set_accepted(&mut self, accepted: Vec<String>) {
-        self.accepted = accepted;
-        self.has_changed = true;
-    }
-
-    pub(crate) fn retain_checked(&mut self, is_kept: impl FnMut(&CheckedPart) -> bool) {
-        self.checked.retain(is_kept);
-        self.has_changed = true;
-    }
-
-    pub(crate) fn get(&self, about: &FindingKey) -> Option<&Finding> {
-        self.open.iter().find(|known| known.about == *about)
-    }
-
-    /// Adds a problem, or replaces the one with the same key. Returns true if the key is new.
-    pub(crate) fn add(&mut self, finding: Finding) -> bool {
-        self.inherited.remove(&finding.about);
-        self.has_changed |= self.get(&finding.about) != Some(&finding);
-        if let Some(known) = self.open.iter_mut().find(|it| it.about == finding.about) {
-            *known = finding;
-            return false;
-        }
-        self.open.push(finding);
-        true
-    }
-
-    pub(crate) fn remove(&mut self, about: &FindingKey) -> Option<Finding> {
-        self.failing.forget(about);
-        let at = self.open.iter().position(|known| known.about == *about)?;
-        self.inherited.remove(about);
-        self.has_changed = true;
-        Some(self.open.remove(at))
-    }
-}
 
 impl Observer {
     /// Returns the current problems, with up-to-date durations for slow starts and stops.

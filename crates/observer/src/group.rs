@@ -1,12 +1,12 @@
 //! What the observer derives from the definition of a group.
 
-use crate::clients::StartRequests;
-use crate::configure::GroupTraits;
-use crate::moves::MoveBaseline;
-use crate::profiles::ProfileEvidence;
+use crate::address::AddressRoute;
+use crate::state::group::{MoveBaseline, ProfileEvidence, StartRequests};
 use std::collections::BTreeSet;
+use std::time::Duration;
 use systole_config::service_options::MonitorInterval;
 use systole_config::{ResourceGroup, ResourceKind, ServiceOptions};
+use systole_protocol::FindingKey;
 use systole_types::readiness::node::GroupReadiness;
 use systole_types::{GroupId, JobId, Moment};
 
@@ -141,4 +141,33 @@ pub fn has_services(group: &ResourceGroup) -> bool {
             ResourceKind::Address | ResourceKind::MailTo | ResourceKind::Route(_)
         )
     })
+}
+
+/// What only the drivers know of a group.
+#[derive(Debug, Clone, Default)]
+pub struct GroupTraits {
+    /// The group's `route=`, unless that has no public ports.
+    pub route: Option<AddressRoute>,
+    /// The time that the services have to open their ports.
+    pub start_timeout: Duration,
+    /// The names or addresses that clients use, if the group has a `route=` and may run here.
+    pub route_subject: Option<String>,
+    /// Whether that route is new, or has changed.
+    pub is_route_edited: bool,
+    /// Whether a switchover forwards the clients that have an old DNS answer.
+    pub forwards: bool,
+    /// The keys of the findings of its services' preflight checks, and of their inventories.
+    pub service_subjects: Vec<FindingKey>,
+    pub inventory_subjects: Vec<FindingKey>,
+    pub service_count: usize,
+    pub is_warm: bool,
+    /// The longest `monitor=` of its services.
+    pub monitor_period: Duration,
+    /// Whether it has a web server or a `check=`.
+    pub has_profile: bool,
+    /// Whether a hang of one of its services would show first in the queue of its sockets.
+    pub watches_queues: bool,
+
+    /// Whether this configuration has changed the group's definition.
+    pub is_edited: bool,
 }

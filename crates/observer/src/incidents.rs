@@ -3,7 +3,7 @@
 
 mod event_causes;
 pub mod incident;
-mod inputs;
+
 pub mod outage;
 mod repeats;
 pub mod sender;

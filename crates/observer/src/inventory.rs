@@ -8,10 +8,9 @@ mod started;
 
 pub use item::{GroupInventory, ServiceInventory};
 pub use mounts::PeerMounts;
-pub use setup::NodeSetup;
+pub use setup::{FileStamps, NodeSetup};
 
 use crate::Observer;
-use crate::schedule::comparison::FileStamps;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use systole_protocol::health::notes::{ClusterNotes, UnverifiedKind};

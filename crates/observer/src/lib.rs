@@ -6,25 +6,25 @@
 //!
 //! | Module | Purpose |
 //! | --- | --- |
-//! | `machine`, [`configure`], [`group`] | Hold the evidence, and adapt it to a configuration. |
+//! | `machine`, `state`, `configure`, [`group`] | Hold the evidence, and adapt it to a configuration. |
 //! | [`schedule`], [`rounds`] | Schedule the periodic checks, and the service probe. |
 //! | [`address`], `report` | Judge the probes of each address. |
 //! | [`clients`] | Decides whether clients are served, where the state of the services would mislead. |
 //! | [`inventory`], [`profiles`] | Remember what the active node uses, and how it answers. |
-//! | [`route`], [`arp`] | Judge the network between the clients and the nodes. |
+//! | [`route`], `arp` | Judge the network between the clients and the nodes. |
 //! | [`moves`], `served` | Remember what worked before a move, and where each group has run. |
-//! | [`checks`], [`findings`], [`split_brain`] | Confirm results, and keep the unresolved problems. |
+//! | [`checks`], [`findings`], `split_brain` | Confirm results, and keep the unresolved problems. |
 //! | `facts` | Exchanges what the peers need to know. |
 //! | `status`, `notes` | Complete the status, and derive the line `Not verified:`. |
-//! | [`incidents`] | Measures outages, and decides when to notify. |
+//! | [`incidents`], `notifications` | Measure outages, and decide when to notify. |
 //! | [`saved`] | Defines the evidence that outlives the daemon. |
 #![forbid(unsafe_code)]
 
 pub mod address;
-pub mod arp;
+mod arp;
 pub mod checks;
 pub mod clients;
-pub mod configure;
+mod configure;
 mod facts;
 pub mod findings;
 pub mod group;
@@ -33,6 +33,7 @@ pub mod inventory;
 mod machine;
 pub mod moves;
 mod notes;
+mod notifications;
 pub mod profiles;
 mod report;
 pub mod rounds;
@@ -40,7 +41,8 @@ pub mod route;
 pub mod saved;
 pub mod schedule;
 mod served;
-pub mod split_brain;
+mod split_brain;
+mod state;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -1,19 +1,18 @@
 //! The observer's state, and the inputs that concern all of it.
 
 use crate::address::{Outage, ServiceAddress};
-use crate::arp::SuppressionProgress;
-use crate::clients::ClientExchange;
-use crate::facts::FactExchange;
-use crate::findings::OpenFindings;
 use crate::group::ObservedGroup;
 use crate::incidents::IncidentNames;
 use crate::incidents::incident::IncidentTiming;
 use crate::incidents::outage::ClientAnswer;
 use crate::incidents::tracker::{DaemonStart, IncidentTracker};
 use crate::inventory::Comparisons;
-use crate::route::RouteEvidence;
 use crate::saved::{RunRecord, SavedEvidence, SavedIncidents};
-use crate::schedule::{CheckPeriods, CheckSchedule};
+use crate::state::arp::SuppressionProgress;
+use crate::state::findings::OpenFindings;
+use crate::state::peers::{ClientExchange, FactExchange};
+use crate::state::route::RouteEvidence;
+use crate::state::schedule::{CheckPeriods, CheckSchedule};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use systole_protocol::incident::{DAY_MS, IncidentLog};
@@ -173,14 +172,14 @@ impl Observer {
         self.messages.pop_front()
     }
 
-    /// Records the beginning of a job of the supervisor.
-    pub fn job_begun(&mut self, job: &Job) {
+    /// Records the beginning of a job of the supervisor. `is_held` says that the group was here before.
+    pub fn job_begun(&mut self, job: &Job, is_held: bool) {
         // An announcement runs beside the group's job.
         if job.kind != JobKind::Announce
             && let Some(group) = self.groups.get_mut(&job.group)
         {
             group.state.job = Some(job.id);
-            self.follow_job(job);
+            self.follow_job(job, is_held);
         }
     }
 

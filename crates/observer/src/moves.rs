@@ -1,8 +1,9 @@
 //! The evidence that a voluntary move needs. `systole_types::readiness::verification` has the rules that decide
 //! whether clients have followed it.
 
+pub use crate::state::group::{AddressBaseline, MoveBaseline};
+
 use crate::Observer;
-use std::net::IpAddr;
 use std::time::Duration;
 use systole_protocol::finding_key::with_key;
 use systole_protocol::web::{Answer, ClientRequest};
@@ -20,26 +21,6 @@ pub const WEB_REQUESTS_MAX: usize = 2;
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time for which a switchover waits for a new inventory, before it uses the last one.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// What worked on the source of a move, as its target saw it.
-#[derive(Debug, Clone)]
-pub struct MoveBaseline {
-    pub id: MoveId,
-    pub source: NodeName,
-    pub addresses: Vec<AddressBaseline>,
-    /// The number of addresses beyond `ADDRESSES_MAX`.
-    pub omitted: usize,
-}
-
-/// What worked at one address.
-#[derive(Debug, Clone)]
-pub struct AddressBaseline {
-    /// The request for the address on the target.
-    pub request: ProbeRequest,
-    pub ip_on_source: Option<IpAddr>,
-    pub reached: ReachedTargets,
-    pub allowance: Duration,
-}
 
 /// Returns false for a mere risk, which an operator's move takes. Automatic moves are not proposed to
 /// a node with such a finding.

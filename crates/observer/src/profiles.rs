@@ -1,38 +1,22 @@
 //! Remembers how each group answers on its active node: its *profile* (decision 50). An edit discards it,
 //! because it names the services by their positions.
 
+pub use crate::state::group::ReceivedProfile;
+
 use crate::Observer;
+use crate::state::group::ProfileEvidence;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_protocol::CertificateExpiry;
 use systole_protocol::web::{ClientRequest, GroupProfile, SiteId};
-use systole_types::{GroupId, Moment, NodeName};
+use systole_types::{GroupId, NodeName};
 
 /// A profile that has not been repeated for this long no longer counts. That covers a slow stop and
 /// start.
 const LIFETIME: Duration = Duration::from_secs(1200);
 /// The most requests that decide whether an outage has ended.
 const CLIENT_REQUESTS_MAX: usize = 2;
-
-/// The last complete profile from a peer.
-#[derive(Debug, Clone)]
-pub struct ReceivedProfile {
-    pub from: NodeName,
-    pub number: u64,
-    pub profile: Arc<GroupProfile>,
-    at: Moment,
-}
-
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ProfileEvidence {
-    received: Option<ReceivedProfile>,
-    /// The requests to a service address that have worked, and that the site still takes.
-    client_requests: Vec<ClientRequest>,
-    /// For each port, the request to its first site, if that worked on this node.
-    pub spot_checks: Vec<ClientRequest>,
-    certificates: Vec<CertificateExpiry>,
-}
 
 impl Observer {
     /// Records the profile of a group that runs here.

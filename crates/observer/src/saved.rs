@@ -2,7 +2,6 @@
 
 use crate::incidents::incident::Incident;
 use crate::inventory::{NodeSetup, PeerMounts};
-use crate::split_brain::PastSplitBrain;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -47,3 +46,11 @@ pub struct StoredProbe(pub GroupId, pub ProvenTargets, #[serde(default)] pub boo
 
 /// The hash of a group's resources, a node, and the evidence from there.
 pub type RunRecord = (GroupId, NodeName, RunEvidence);
+
+/// The last split brain of one group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PastSplitBrain {
+    pub(crate) peer: NodeName,
+    /// When the split brain ended, in milliseconds since 1970.
+    pub(crate) at_ms: u64,
+}

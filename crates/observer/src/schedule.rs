@@ -1,108 +1,30 @@
 //! Decides which periodic checks apply to each group and when they are due, and limits how many run at once.
 //! Each submodule judges the results of one check.
 
-pub mod comparison;
+mod comparison;
 mod names;
 pub mod preflight;
 pub mod requests;
 pub mod waiting;
 
+pub use crate::state::schedule::{CheckId, CheckPeriods, GroupActivity, GroupRole};
+
 use crate::Observer;
-use crate::checks::CheckResult;
-use crate::findings::CheckedPart;
 use crate::rounds::{is_maintained, steady_service};
-use comparison::ComparisonState;
-use preflight::{PreflightPlan, PreflightState};
-use requests::RequestState;
-use std::collections::BTreeMap;
+use crate::state::findings::{CheckResult, CheckedPart};
+use crate::state::schedule::{
+    CheckKind, CheckState, CheckSubject, ComparisonState, PreflightState, RequestState,
+    ScheduledCheck, WaitingState,
+};
+use preflight::PreflightPlan;
 use std::time::Duration;
 use systole_types::readiness::SafeguardHealth;
 use systole_types::readiness::evidence::Evidence;
 use systole_types::status::GroupStatus;
-use systole_types::{ClaimState, ClusterStatus, GroupId, Moment, NodeName};
-use waiting::WaitingState;
+use systole_types::{ClaimState, ClusterStatus, GroupId, NodeName};
 
-const PREFLIGHT_PERIOD: Duration = Duration::from_secs(60);
-const PREFLIGHT_RETRY: Duration = Duration::from_secs(15);
-const INVENTORY_PERIOD: Duration = Duration::from_secs(60);
 /// The most checks of one kind that begin in one round.
 const STARTING_MAX: usize = 8;
-
-/// The times between checks.
-#[derive(Debug, Clone, Copy)]
-pub struct CheckPeriods {
-    pub preflight: Duration,
-    /// A failed preflight check is repeated sooner, to confirm the fault or to show its repair.
-    pub preflight_retry: Duration,
-    /// Replaces that if the very first check fails, because the readiness is pending meanwhile.
-    pub preflight_confirm: Duration,
-    pub inventory: Duration,
-    /// The time for which a group runs before its first inventory, so that its services have loaded what they
-    /// need. A comparison that has not passed is also repeated after this time.
-    pub inventory_soon: Duration,
-    pub names: Duration,
-    pub forwarding: Duration,
-    /// A trial of forwarding briefly changes the packet filter, so one that has passed is repeated less often.
-    pub forwarding_trial: Duration,
-}
-
-impl Default for CheckPeriods {
-    fn default() -> CheckPeriods {
-        CheckPeriods {
-            preflight: PREFLIGHT_PERIOD,
-            preflight_retry: PREFLIGHT_RETRY,
-            preflight_confirm: Duration::from_secs(1),
-            inventory: INVENTORY_PERIOD,
-            inventory_soon: Duration::from_secs(15),
-            names: Duration::from_secs(15),
-            forwarding: Duration::from_secs(30),
-            forwarding_trial: Duration::from_secs(600),
-        }
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum CheckKind {
-    Preflight,
-    Machine,
-    Requests,
-    Comparison,
-    Forwarding,
-    Names,
-    Waiting,
-}
-
-impl CheckKind {
-    /// The checks that this node's readiness waits for.
-    const FIRST: [CheckKind; 2] = [Self::Preflight, Self::Machine];
-    /// The checks that look at a group's active node, or compare this node with it.
-    const LATER: [CheckKind; 5] = [
-        Self::Requests,
-        Self::Comparison,
-        Self::Forwarding,
-        Self::Names,
-        Self::Waiting,
-    ];
-
-    /// Returns the most groups for which the check runs at the same time.
-    fn running_max(self) -> usize {
-        match self {
-            // Groups that wait for a slow configuration test must not hold up the quick checks of the others.
-            Self::Preflight => usize::MAX,
-            Self::Machine => 1,
-            Self::Comparison | Self::Forwarding => 2,
-            Self::Requests | Self::Names | Self::Waiting => 8,
-        }
-    }
-}
-
-/// Identifies one run of a check. The results of a run that is no longer wanted are ignored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CheckId {
-    kind: CheckKind,
-    pub group: GroupId,
-    number: u64,
-}
 
 /// What a run of a check is to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,88 +47,12 @@ pub enum CheckWork {
     Waiting,
 }
 
-/// The part of this node in a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GroupRole {
-    Active,
-    Standby,
-    /// The group runs elsewhere or nowhere, and an operator may run its services here.
-    Maintained,
-    /// The group never runs on this node.
-    Excluded,
-}
-
-/// What the supervisor and the drivers know of a group at this moment.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct GroupActivity {
-    /// Whether any of its exclusive resources may run here.
-    pub is_held: bool,
-    /// Whether a Compose project has changed since its last check.
-    pub has_changed_project: bool,
-}
-
 /// An occasion to start checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Occasion {
     Round,
     /// Lies between two rounds, and is only for checks that have never run.
     Early,
-}
-
-/// A group as one check sees it.
-#[derive(Debug, Clone)]
-struct CheckSubject {
-    /// The active node, for a check that depends on it. The check begins afresh when that changes.
-    active: Option<NodeName>,
-    uptime: Duration,
-    /// `None` during a start or a stop, when a check would find half of the resources missing.
-    role: Option<GroupRole>,
-    activity: GroupActivity,
-}
-
-/// What a check remembers between its runs.
-#[derive(Debug, Clone)]
-enum CheckState {
-    Preflight(PreflightState),
-    Machine,
-    Requests(RequestState),
-    Comparison(ComparisonState),
-    Forwarding,
-    Names(Evidence<String>),
-    Waiting(WaitingState),
-}
-
-#[derive(Debug, Clone)]
-struct ScheduledCheck {
-    subject: CheckSubject,
-    state: CheckState,
-    due: Moment,
-    /// The number of the run that has not ended.
-    running: Option<u64>,
-    has_run: bool,
-}
-
-#[derive(Debug, Clone, Default)]
-pub(crate) struct CheckSchedule {
-    checks: BTreeMap<(CheckKind, GroupId), ScheduledCheck>,
-    last_number: u64,
-}
-
-impl CheckSchedule {
-    /// The checks of the machine begin again too, because they depend on all groups.
-    pub(crate) fn follow_reload(&mut self, is_unchanged: impl Fn(&GroupId) -> bool) {
-        self.checks
-            .retain(|(kind, group), _| *kind != CheckKind::Machine && is_unchanged(group));
-    }
-
-    fn running(&mut self, id: CheckId) -> Option<&mut ScheduledCheck> {
-        let check = self.checks.get_mut(&(id.kind, id.group))?;
-        (check.running == Some(id.number)).then_some(check)
-    }
-
-    fn state(&mut self, id: CheckId) -> Option<&mut CheckState> {
-        Some(&mut self.running(id)?.state)
-    }
 }
 
 impl Observer {
@@ -310,10 +156,7 @@ impl Observer {
             CheckKind::Machine => (status.groups.first()?.group == group.group, None),
             _ if subject.role == Some(GroupRole::Excluded) => (false, None),
             CheckKind::Requests => (traits.has_profile && is_supervised, None),
-            CheckKind::Comparison => (
-                self.comparisons.contains_key(&group.group) && is_supervised,
-                Some(steady?),
-            ),
+            CheckKind::Comparison => (self.comparisons.contains_key(&group.group), Some(steady?)),
             CheckKind::Forwarding => (traits.forwards && is_supervised, steady),
             CheckKind::Names => (
                 traits.route_subject.is_some(),

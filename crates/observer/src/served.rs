@@ -59,6 +59,18 @@ impl Observer {
         records
     }
 
+    /// Returns whether clients have ever reached the group on every node on which it may run.
+    pub fn has_moved_for_clients(&self, group: GroupId, nodes: &[NodeName]) -> bool {
+        let Some(group) = self.groups.get(&group) else {
+            return false;
+        };
+        nodes.iter().all(|node| {
+            self.saved
+                .runs
+                .contains_key(&(group.fingerprint, node.clone(), RunEvidence::Reached))
+        })
+    }
+
     /// Returns whether there is recent evidence of this kind for the group on `node`.
     pub fn has_run(&self, group: GroupId, node: &NodeName, evidence: RunEvidence) -> bool {
         let Some(group) = self.groups.get(&group) else {

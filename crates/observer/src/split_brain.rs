@@ -2,7 +2,7 @@
 //! each one, across restarts, until `systole cleanup`.
 
 use crate::Observer;
-use serde::{Deserialize, Serialize};
+use crate::saved::PastSplitBrain;
 use systole_protocol::text::several;
 use systole_protocol::{Finding, FindingKind};
 use systole_types::{GroupId, NodeName};
@@ -10,14 +10,6 @@ use systole_types::{GroupId, NodeName};
 /// The peer is told about the split brains of at most this many groups, so that a thousand groups
 /// do not flood a link that has just recovered.
 const SENT_MAX: usize = 16;
-
-/// The last split brain of one group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PastSplitBrain {
-    peer: NodeName,
-    /// When the split brain ended, in milliseconds since 1970.
-    at_ms: u64,
-}
 
 impl Observer {
     /// Records a split brain that this node has detected. Returns whether to tell `peer`, which may not notice

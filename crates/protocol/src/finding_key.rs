@@ -110,6 +110,7 @@ finding_kinds! {
     Forwarding => "forwarding of {}", "forwarding of {}";
     NodeCheck => "node check {}", "node check {}";
     Preference => "preference of {}", "`prefers=` checks of {}";
+    UnroutedAddress => "unrouted address {}", "address {} without a route";
     GroupHook => "hook of {}", "hook of {}";
     Recipients => "recipients of {}", "notification recipients of {}";
     Keepalived => "keepalived", "conflict with keepalived";

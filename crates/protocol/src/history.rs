@@ -16,6 +16,9 @@ pub struct HistoryEntry {
     /// recorded.
     #[serde(default)]
     pub heard: BTreeMap<NodeName, u64>,
+    /// The event only accompanies others, so `systole history` leaves it out by default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub routine: bool,
 }
 
 /// The latest events of one node.

@@ -11,6 +11,7 @@ mod host_probe;
 mod interruption;
 pub(crate) mod moves;
 pub(crate) mod no_harm;
+pub(crate) mod verdicts;
 pub(crate) mod witness;
 
 pub use data::generate_data;

@@ -27,7 +27,7 @@ pub const PLAIN: SeedKind = SeedKind {
 };
 
 /// Every kind. `SIM_KINDS` in the Makefile names them too.
-pub static KINDS: [SeedKind; 9] = [
+pub static KINDS: [SeedKind; 10] = [
     PLAIN,
     SeedKind {
         name: "data",
@@ -70,6 +70,11 @@ pub static KINDS: [SeedKind; 9] = [
         name: "changes",
         run: run::run_changes,
         invariants: &[L1, L13, D1, C1, C2, C3, C4, C5, C6, C7],
+    },
+    SeedKind {
+        name: "observer",
+        run: run::run_observer,
+        invariants: &[O1, O2, O3, O4, O5, O6, O7],
     },
 ];
 

@@ -10,13 +10,16 @@ pub use changes::run_changes;
 
 use crate::generate::moves::generate_move;
 use crate::generate::no_harm::{ACTIVE, generate_bystander_faults};
+use crate::generate::verdicts::generate_episode;
 use crate::generate::{
     generate_data, generate_half_broken, generate_harmless, generate_host_probe,
     generate_interruption, generate_script,
 };
 use systole_sim::clock::SECOND;
 use systole_sim::oracle::placement::moves::check_move;
+use systole_sim::oracle::verdicts::check_episode;
 use systole_sim::oracle::{Invariant, InvariantViolation, outage, ready};
+use systole_sim::random::SeededRandom;
 use systole_sim::run::{
     LEFTOVERS, RunReport, apply_script, await_end_of_maintenance, check_loss_of_nodes,
     check_served, converge, nanos, play, play_in,
@@ -95,6 +98,18 @@ pub fn run_ready(seed: u64, traced: bool) -> RunReport {
     RunReport {
         seed,
         ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0
+    }
+}
+
+/// Runs one random episode, in which all that the nodes say must agree with a client.
+pub fn run_observer(seed: u64, traced: bool) -> RunReport {
+    let mut random = SeededRandom::new(seed);
+    let (plan, episode) = generate_episode(&mut random);
+    let world = SimWorld::new(plan, random.number(), traced);
+    let quiet_ms = random.below(20_000);
+    RunReport {
+        seed,
+        ..play_in(world, |world| check_episode(world, quiet_ms, &episode)).0
     }
 }
 

@@ -179,7 +179,7 @@ impl SimWorld {
         ) {
             self.leaders_change();
         }
-        self.wake_self_checks();
+        self.wake_observers();
     }
 
     fn set_periodic_fault(&mut self, fault: LastingFault, on: bool) {
@@ -371,7 +371,7 @@ impl SimWorld {
         }
         self.repair_leaders();
         self.repair_node_checks();
-        self.wake_self_checks();
+        self.wake_observers();
     }
 }
 

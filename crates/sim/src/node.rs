@@ -7,7 +7,7 @@ mod jobs;
 pub(crate) mod leaders;
 pub mod logic;
 pub(crate) mod moves;
-pub(crate) mod readiness;
+pub(crate) mod observer;
 mod services;
 
 use crate::clock::DriftingClock;
@@ -17,7 +17,7 @@ use crate::network::rejected::KnownSources;
 use crate::node::agents::SimResource;
 use crate::node::hands::SimHands;
 use crate::node::logic::NodeLogic;
-use crate::node::readiness::SelfChecks;
+use crate::node::observer::SimObserver;
 use std::collections::{BTreeMap, BTreeSet};
 use systole_types::grant::GrantRecords;
 use systole_types::overrides::OverrideSet;
@@ -151,7 +151,7 @@ pub struct SimNode {
     pub(crate) unplugged_at: Option<u64>,
     /// The node's power, switch ports and probes.
     pub(crate) environment: NodeEnvironment,
-    pub(crate) self_checks: SelfChecks,
+    pub(crate) observer: Option<Box<SimObserver>>,
     /// For each group, the last result of the leader check that was reported to the core.
     pub(crate) reported_leaders: Vec<Option<LeaderState>>,
     /// The last moment at which the heart process was not running.

@@ -23,6 +23,7 @@ pub mod ready;
 mod reported_health;
 mod shutdown;
 mod split_brain;
+pub mod verdicts;
 
 pub use changes::ChangeDemands;
 pub use exemption::ExcusedShares;

@@ -30,7 +30,6 @@ use crate::node::checks::SimNodeCheck;
 use crate::node::hands::{ServiceDefect, SimHands};
 use crate::node::leaders::LeaderElection;
 use crate::node::logic::NodeLogic;
-use crate::node::readiness::SelfChecks;
 use crate::node::{DiskFaultCounts, SimDisk, SimNode};
 use crate::oracle::InvariantOracle;
 use crate::plan::ClusterPlan;
@@ -95,6 +94,8 @@ pub struct SimWorld {
     /// Enables the shortcuts of `systole rehearse`: frame lengths are estimated, and heartbeats
     /// bypass the invariant checker.
     pub(crate) rehearses: bool,
+    /// The observers never sleep, and also follow starts, inventories and incidents.
+    pub(crate) is_watched: bool,
     /// Whether sent frames are recorded, so that a simulated attacker can replay them.
     pub(crate) records: bool,
     pub(crate) idle: IdleTracker,
@@ -192,6 +193,7 @@ impl SimWorld {
             quiet: false,
             empty_frame_len: encode_text(&Frame::new(), &network::keys()).len(),
             rehearses: false,
+            is_watched: false,
             records: true,
             idle: IdleTracker::default(),
             durations: None,
@@ -293,7 +295,7 @@ impl SimWorld {
                 host_probes: vec![None; self.plan.count()],
                 ..NodeEnvironment::default()
             },
-            self_checks: SelfChecks::default(),
+            observer: None,
             away_at: Some(0),
             key_changed_at: None,
             paused_ns: 0,

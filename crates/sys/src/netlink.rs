@@ -19,7 +19,7 @@ mod watch;
 
 pub use address::{AddOutcome, AssignedAddress, FOREVER, InterfaceAddress, RemoveOutcome};
 pub use link::Interface;
-pub use listeners::{WaitingConnection, tcp_listeners, tcp_owner, waiting_connections};
+pub use listeners::{WaitingConnection, tcp_listeners, tcp_owner, tcp_peers, waiting_connections};
 pub use next_hop::NextHop;
 pub use source_route::SourceRoute;
 pub use tables::NftTables;

@@ -357,6 +357,9 @@ pub enum ClientService {
 }
 
 impl GroupStatus {
+    /// The reason of a group that has not changed since the daemon found it stopped.
+    pub const FOUND_STOPPED: &str = "not running on this node";
+
     /// Returns the display name, or the key if an older daemon reports no name.
     pub fn label(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.key)

@@ -55,6 +55,8 @@ pub enum MutantCheck {
     Ready(u64),
     /// The simulator's invariants, on this many series of configuration changes.
     Changes(u64),
+    /// The observer's rules, on this many episodes.
+    Observer(u64),
 }
 
 impl MutantCheck {
@@ -65,6 +67,7 @@ impl MutantCheck {
             ("data", count) => count.parse().ok().map(MutantCheck::Data),
             ("ready", count) => count.parse().ok().map(MutantCheck::Ready),
             ("changes", count) => count.parse().ok().map(MutantCheck::Changes),
+            ("observer", count) => count.parse().ok().map(MutantCheck::Observer),
             ("seed", number) => number
                 .parse()
                 .ok()
@@ -93,7 +96,7 @@ impl fmt::Display for CatalogueError {
         match self {
             Self::NotKeyValue => f.write_str("expected `key: value`"),
             Self::UnknownJudge => f.write_str(
-                "expected tests, scenario, seed, data, ready or changes, followed by a value",
+                "expected tests, scenario, seed, data, ready, changes or observer, followed by a value",
             ),
             Self::UnknownKey { key } => write!(
                 f,

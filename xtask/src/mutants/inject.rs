@@ -12,12 +12,13 @@ pub const VARIABLE: &str = "SYSTOLE_MUTANTS";
 /// The parts of the workspace to copy. Cargo requires every member to exist.
 const COPIED: [&str; 5] = ["crates", "scenarios", "xtask", "Cargo.toml", "Cargo.lock"];
 /// The crates that may contain mutants, by their directory in `crates`.
-pub const MUTATED_CRATES: [&str; 6] = [
+pub const MUTATED_CRATES: [&str; 7] = [
     "types",
     "guard",
     "core",
     "supervisor",
     "observer",
+    "protocol",
     "replication",
 ];
 

@@ -109,6 +109,13 @@ impl MutantRunner {
                 &self.simulator,
                 format!("hunt --changes --seeds {count} --jobs {}", self.budget.jobs),
             ),
+            MutantCheck::Observer(count) => (
+                &self.simulator,
+                format!(
+                    "hunt --observer --seeds {count} --jobs {}",
+                    self.budget.jobs
+                ),
+            ),
             MutantCheck::Seeds(seeds) => {
                 let from = seeds.start;
                 let count = seeds.end - seeds.start;

@@ -43,6 +43,7 @@ pub const ACCEPTABLE_FINDINGS: &[&str] = &[
     "service-preflight",
     "stray-service",
     "unreplicated",
+    "unrouted-address",
     "warm-response",
     "watchdog",
     "web-page",

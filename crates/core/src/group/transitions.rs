@@ -13,6 +13,7 @@ use systole_types::api::job::{GroupCondition, JobId, JobKind, JobOutcome};
 use systole_types::api::output::GroupChange;
 use systole_types::message::beat::ClaimState;
 use systole_types::names::NodeName;
+use systole_types::status::GroupStatus;
 use systole_types::time::Moment;
 
 /// The failure of a group that was found partly running during maintenance.
@@ -483,7 +484,7 @@ impl ManagedGroup {
             (_, GroupCondition::Stopped) => {
                 self.lingers = false;
                 let release = self.take_release();
-                self.enter(GroupState::Idle(release), now, "not running on this node");
+                self.enter(GroupState::Idle(release), now, GroupStatus::FOUND_STOPPED);
                 return GroupStep::default();
             }
             _ => {}

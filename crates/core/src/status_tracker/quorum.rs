@@ -16,7 +16,7 @@ const SETTLING: Duration = Duration::from_secs(10);
 
 /// Reports once when the quorum or a replica develops a lasting problem, and once when the problem
 /// ends.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct SafeguardNotifier {
     next_check: Moment,
     unhealthy_since: Option<Moment>,

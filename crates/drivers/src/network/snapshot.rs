@@ -121,6 +121,13 @@ impl NetworkSnapshot {
             .filter(move |on| on.index == index && !on.tentative && !is_service(&on.ip))
     }
 
+    /// Returns whether `ip` is in the subnet of one of the machine's own addresses.
+    pub fn is_on_link(&self, ip: IpAddr, services: &BTreeSet<IpAddr>) -> bool {
+        self.addresses
+            .iter()
+            .any(|own| !services.contains(&own.ip) && own.network_contains(ip))
+    }
+
     /// Returns the local addresses in a subnet.
     pub fn within(
         &self,

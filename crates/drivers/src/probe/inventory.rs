@@ -32,8 +32,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
+use systole_observer::inventory::FileStamps;
 use systole_observer::inventory::GroupInventory;
-use systole_observer::schedule::comparison::FileStamps;
 
 /// The time after which a disk or a network mount counts as hung.
 pub const TIMEOUT: Duration = Duration::from_secs(20);

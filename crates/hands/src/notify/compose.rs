@@ -375,7 +375,7 @@ fn timeline(incident: &Incident, history: &[HistoryEntry]) -> Vec<NotifiedEvent>
     let period = incident.began_ms.saturating_sub(LEAD_IN_MS)..=until_ms;
     let mut events: Vec<_> = history
         .iter()
-        .filter(|entry| period.contains(&entry.at_ms))
+        .filter(|entry| period.contains(&entry.at_ms) && !entry.routine)
         .map(|entry| NotifiedEvent {
             at_ms: entry.at_ms,
             text: entry.text.clone(),

@@ -1,6 +1,6 @@
 //! Describes a configuration to the observer: at the start, and after each reload.
 
-use super::{Readiness, inventory, waiting};
+use super::{Readiness, inventory, unrouted, waiting};
 use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use systole_config::{Configuration, Resource, ResourceGroup};
 use systole_drivers::probe::profile::has_profile;
 use systole_drivers::services::ports::listens_within;
 use systole_observer::address::AddressRoute;
-use systole_observer::configure::GroupTraits;
+use systole_observer::group::GroupTraits;
 use systole_observer::schedule::preflight::standby_subjects;
 use systole_observer::schedule::waiting::queue_subject;
 use systole_protocol::{FindingKey, FindingKind};
@@ -21,6 +21,7 @@ impl Readiness {
         let by_id: BTreeMap<_, _> = runners.iter().map(|it| (it.id, Arc::clone(it))).collect();
         let before = std::mem::replace(&mut *self.runners.lock(), by_id.clone());
         self.node.configure(configuration);
+        *self.address_paths.lock() = unrouted::AddressPaths::of(configuration);
         self.profiles.configure(runners);
         self.inventories.configure(runners);
         let unchanged_routes = self
@@ -90,6 +91,7 @@ impl Readiness {
             keys.extend(preflight_subjects(&runner));
             keys.extend(standby_subjects(&runner.key));
             keys.extend(inventory::subjects(&runner));
+            keys.extend(self.address_paths.lock().subject(&runner));
             if waiting::applies_to(&runner) {
                 keys.push(queue_subject(&runner.key));
             }

@@ -24,6 +24,7 @@ impl Readiness {
                 StandbyScope::ServicesAndListeners => standby::check(runner, ports).await,
             };
             results.push(runner.check_addresses());
+            results.extend(self.check_address_path(runner));
             self.observer().record_quick_checks(id, plan.role, results);
             self.stamp_files(runner.id).await;
         }

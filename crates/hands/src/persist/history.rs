@@ -108,6 +108,9 @@ impl EventHistory {
             Some(key) => known.note_of_group(at_ms, text, formatter.group(&key).to_owned()),
             None => known.note(at_ms, &text),
         }
+        if let ReportedEvent::Event(event) = &fact {
+            known.mark_routine(event);
+        }
         let number = known.newest();
         drop(known);
         // Serialise lazily, because thousands of events may arrive at once.

@@ -1,7 +1,7 @@
 //! Derives this node's readiness for each group from its findings. The core passes it on to the peers.
 
 use crate::Observer;
-use crate::findings::CheckedPart;
+use crate::state::findings::CheckedPart;
 use std::mem::discriminant;
 use systole_protocol::health::readiness::of_findings;
 use systole_types::readiness::node::GroupReadiness;

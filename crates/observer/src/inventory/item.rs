@@ -29,6 +29,10 @@ pub struct ServiceInventory {
     /// For the index of each item with a private name: how many components of its path are public.
     #[serde(default)]
     pub private: BTreeMap<usize, usize>,
+    /// The symbolic links by which its containers reach their data, with their targets. They are no items, because
+    /// released versions reject an inventory with an unknown kind.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub links: BTreeMap<PathBuf, PathBuf>,
 }
 
 /// Something that a service uses, its state on the active node, and what its absence means.
@@ -80,6 +84,7 @@ impl GroupInventory {
         let mut mounts = self.clone();
         for service in &mut mounts.services {
             service.gaps.clear();
+            service.links.clear();
             service.private.clear();
             service.backends.clear();
             service

@@ -3,6 +3,7 @@
 use super::item::{GroupInventory, Item, ItemKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 /// The state of each item on one node, by its name. It is `None` for an absent item.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,3 +44,6 @@ impl NodeSetup {
         None
     }
 }
+
+/// For each file, a number that changes when the file does.
+pub type FileStamps = BTreeMap<PathBuf, u64>;

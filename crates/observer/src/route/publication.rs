@@ -1,20 +1,12 @@
 //! Judges whether clients would follow a claim of a DNS name: a real write must be read back where clients read.
 
-use super::readers::{NameReaders, ReaderFault};
+pub use crate::state::route::NameProof;
+
 use crate::Observer;
+use crate::state::readers::ReaderFault;
 use std::time::Duration;
 use systole_protocol::{Finding, FindingKind};
-use systole_supervisor::route::publication::{WriteNeed, WriteSchedule};
-use systole_types::readiness::evidence::{Evidence, Thresholds};
 use systole_types::{GroupId, Moment};
-
-/// The evidence about one name.
-#[derive(Debug, Clone)]
-pub struct NameProof {
-    schedule: WriteSchedule,
-    writes: Evidence<String>,
-    pub readers: NameReaders,
-}
 
 /// What the driver knows of a route's zone.
 #[derive(Debug)]
@@ -28,48 +20,6 @@ pub struct ZoneFacts {
     pub dependency: Option<String>,
     /// How long answers with an earlier, longer TTL may still be cached.
     pub old_answers_left: Option<Duration>,
-}
-
-impl NameProof {
-    /// A claim by RFC 2136 raises the counter too, so only an API needs a test write at once.
-    pub fn new(now: Moment, is_api: bool) -> NameProof {
-        NameProof {
-            schedule: WriteSchedule::new((!is_api).then_some(now)),
-            writes: Evidence::default(),
-            readers: NameReaders::default(),
-        }
-    }
-
-    /// Returns whether a test write is due. Unless the route points here, it could disturb a claim.
-    pub fn begin_write(&mut self, now: Moment, is_here: bool, period: Duration) -> bool {
-        if !is_here {
-            self.writes = Evidence::default();
-            return false;
-        }
-        self.schedule.begin(now, self.need(now), period)
-    }
-
-    /// Records the result of a test write.
-    pub fn record_write(&mut self, result: Result<(), String>) {
-        self.writes.record(result, Thresholds::TWICE);
-    }
-
-    /// Returns whether a failed write is to be repeated soon.
-    pub fn has_unconfirmed_failure(&self) -> bool {
-        self.writes.failures() > 0 && self.writes.fault().is_none()
-    }
-
-    fn need(&self, now: Moment) -> WriteNeed {
-        if self.has_unconfirmed_failure() {
-            WriteNeed::ConfirmFailure
-        } else if self.writes.fault().is_some() {
-            WriteNeed::Retry
-        } else if self.readers.has_caught_up_late(now) {
-            WriteNeed::Recheck
-        } else {
-            WriteNeed::Routine
-        }
-    }
 }
 
 impl Observer {

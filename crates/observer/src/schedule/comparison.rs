@@ -1,26 +1,16 @@
 //! The periodic comparison of a standby with the active node: its inventory, and its firewall.
 
-use super::{CheckId, CheckKind, CheckState, CheckWork};
+use super::CheckWork;
 use crate::Observer;
-use crate::checks::CheckResult;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::inventory::FileStamps;
+use crate::state::findings::CheckResult;
+use crate::state::schedule::{CheckId, CheckKind, CheckState};
 use std::net::IpAddr;
-use std::path::PathBuf;
 use systole_protocol::RunEvidence;
 use systole_types::readiness::SafeguardHealth;
 use systole_types::readiness::evidence::{Evidence, Thresholds};
 use systole_types::readiness::service::{ServiceResponse, ServiceResults};
 use systole_types::{GroupId, NodeName};
-
-/// For each file, a number that changes when the file does.
-pub type FileStamps = BTreeMap<PathBuf, u64>;
-
-#[derive(Debug, Clone, Default)]
-pub(super) struct ComparisonState {
-    arrivals: Evidence,
-    /// The ports that have answered at this node's own address.
-    admitted: BTreeSet<String>,
-}
 
 impl Observer {
     pub(super) fn plan_comparison(&self, id: GroupId, active: &NodeName) -> Option<CheckWork> {

@@ -1,7 +1,8 @@
 //! Judges the standby's lookups of a group's public names. Until they have a confirmed result, the last one stands.
 
-use super::{CheckId, CheckState, CheckSubject, CheckWork};
+use super::CheckWork;
 use crate::Observer;
+use crate::state::schedule::{CheckId, CheckState, CheckSubject};
 use systole_types::GroupId;
 use systole_types::readiness::SafeguardHealth;
 use systole_types::readiness::evidence::Thresholds;

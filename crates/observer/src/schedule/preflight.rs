@@ -1,11 +1,13 @@
 //! The checks by which this node finds out whether it could run each group.
 
-use super::{CheckId, CheckState, CheckSubject, GroupRole, Occasion};
+use super::Occasion;
 use crate::Observer;
-use crate::checks::{CheckOutcome, CheckResult};
-use crate::findings::CheckedPart;
 use crate::group::ObservedGroup;
 use crate::rounds::HEALTHY_ROUNDS;
+use crate::state::findings::{CheckOutcome, CheckResult, CheckedPart};
+use crate::state::schedule::{
+    CheckId, CheckRun, CheckState, CheckSubject, GroupRole, PreflightState,
+};
 use systole_protocol::{FindingKey, FindingKind};
 use systole_types::readiness::SafeguardHealth;
 use systole_types::{GroupId, Moment};
@@ -26,28 +28,6 @@ pub enum StandbyScope {
     Nothing,
     Listeners,
     ServicesAndListeners,
-}
-
-/// The last runs of one group's checks.
-#[derive(Debug, Clone, Default)]
-pub(super) struct PreflightState {
-    quick: Option<CheckRun>,
-    services: Option<CheckRun>,
-    /// Whether the last check of the services had no active node to compare containers with.
-    lacks_comparison: bool,
-    /// Whether the last confirmed result is from before a stop by somebody else. A failed restart after such a
-    /// stop bars this node only for seconds.
-    is_outdated: bool,
-    /// Whether a file that the services use has changed since their last check began.
-    pub has_changed_file: bool,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct CheckRun {
-    at: Moment,
-    role: GroupRole,
-    /// `Unknown` if a failure has not been confirmed yet.
-    health: SafeguardHealth,
 }
 
 /// Returns the keys of the findings that only a standby of the group with this key can have.

@@ -1,12 +1,10 @@
 //! Decides when the active node learns and repeats a profile, and when a standby is compared with it.
 
-use super::{CheckId, CheckState};
 use crate::Observer;
-use crate::checks::CheckResult;
-use crate::profiles::ReceivedProfile;
-use std::collections::BTreeSet;
+use crate::state::findings::CheckResult;
+use crate::state::group::ReceivedProfile;
+use crate::state::schedule::{CheckId, CheckState};
 use systole_protocol::web::ClientRequest;
-use systole_types::NodeName;
 use systole_types::readiness::SafeguardHealth;
 
 /// The rounds between two sets of requests. A warm standby is compared with each set, so its group
@@ -15,23 +13,6 @@ const COLD_ROUNDS: u64 = 30;
 const WARM_ROUNDS: u64 = 8;
 /// The rounds between two transmissions of a profile, each after a spot check.
 const REPEAT_ROUNDS: u64 = 4;
-
-/// The requests to the web servers of one group, and the comparison of their answers.
-#[derive(Debug, Clone, Default)]
-pub(super) struct RequestState {
-    /// The rounds in which the next requests and the next transmission are due.
-    learn_at: u64,
-    send_at: u64,
-    reload_count: u64,
-    /// Whether the last requests, in this run of the group, found no server error.
-    was_healthy: bool,
-    /// The peers that were listening at the last transmission.
-    sent_to: BTreeSet<NodeName>,
-    /// The round in which this standby next looks for the backends.
-    backends_at: u64,
-    /// The number of the peer's profile with which this standby was last compared.
-    compared: Option<u64>,
-}
 
 /// What the active node does before it sends its profile.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,45 +1,23 @@
 //! Finds a service that leaves its clients waiting. The kernel answers the probes for a hung process, but
 //! the connections then stay in its queue. That shows for any protocol, and needs no request.
 
-use super::{CheckId, CheckState, CheckSubject, CheckWork};
+pub use crate::state::schedule::QueuedClient;
+
+use super::CheckWork;
 use crate::Observer;
-use crate::checks::{CheckOutcome, CheckResult};
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use crate::state::findings::{CheckOutcome, CheckResult};
+use crate::state::schedule::{CheckId, CheckState, CheckSubject, WaitingState};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_protocol::health::notes::{ClusterNotes, UnverifiedKind};
 use systole_protocol::{FindingKey, FindingKind};
 use systole_types::readiness::SafeguardHealth;
-use systole_types::readiness::evidence::{Evidence, Thresholds};
+use systole_types::readiness::evidence::Thresholds;
 use systole_types::{GroupId, Moment};
 
 /// A busy server also has a queue, but no connection stays in it for this many checks and this long.
 const THRESHOLDS: Thresholds = Thresholds { fall: 3, rise: 1 };
 const GRACE: Duration = Duration::from_secs(3);
-
-/// A connection that the kernel has completed, and that no process has accepted.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum QueuedClient {
-    Tcp {
-        local: SocketAddr,
-        remote: SocketAddr,
-    },
-    /// The first in the queue of a Unix socket. Both ends are given by their inodes.
-    Unix {
-        path: String,
-        listener: u32,
-        client: u32,
-    },
-}
-
-#[derive(Debug, Clone, Default)]
-pub(super) struct WaitingState {
-    /// The connections in the last list, if there was one.
-    waiting: Option<BTreeMap<QueuedClient, Evidence>>,
-    /// Those that wait for other programs than the group's. Finding that out means searching all processes.
-    foreign: BTreeSet<QueuedClient>,
-    error: Option<String>,
-}
 
 /// Returns the key of the finding for the group with this key.
 pub fn queue_subject(key: &str) -> FindingKey {

@@ -7,7 +7,7 @@ use systole_types::Moment;
 
 /// A server that does not show the writes.
 #[derive(Debug)]
-pub(super) enum ReaderFault {
+pub(crate) enum ReaderFault {
     StaleServer(String),
     StaleResolver,
     SilentServer(String),
@@ -64,7 +64,7 @@ impl NameReaders {
     }
 
     /// Returns the fault that matters most.
-    pub(super) fn worst_fault(&self, now: Moment) -> Option<ReaderFault> {
+    pub(crate) fn worst_fault(&self, now: Moment) -> Option<ReaderFault> {
         if let Some(host) = self.server_with(ReaderVerdict::Stale, now) {
             return Some(ReaderFault::StaleServer(host));
         }

@@ -4,7 +4,7 @@
 //! list is retired, because no task remains to resolve it. A key that stays is left to its next check,
 //! so a problem that is still there never shows as resolved. Keys that were never listed are not affected.
 
-use super::FindingOrigin;
+use crate::state::findings::FindingOrigin;
 use std::collections::{BTreeMap, BTreeSet};
 use systole_protocol::{Finding, FindingKey};
 

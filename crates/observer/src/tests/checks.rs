@@ -1,6 +1,6 @@
 //! The confirmation of a node's checks of itself.
 
-use crate::checks::{CheckOutcome, CheckResult, FailingChecks};
+use crate::state::findings::{CheckOutcome, CheckResult, FailingChecks};
 use systole_protocol::FindingKind;
 use systole_types::readiness::SafeguardHealth::{Failed, Healthy, Unknown};
 use systole_types::readiness::evidence::Thresholds;

@@ -2,8 +2,8 @@
 
 use super::pair::{ALPHA, BETA, Pair};
 use super::{group_id, name};
-use crate::findings::{CheckedPart, FindingSource};
 use crate::schedule::CheckWork;
+use crate::state::findings::{CheckedPart, FindingSource};
 use systole_protocol::{FindingDetail, ServiceFinding, ServiceState};
 
 #[test]

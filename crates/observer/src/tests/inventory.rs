@@ -2,10 +2,10 @@
 
 use super::pair::{BETA, Pair};
 use super::{group_id, name};
-use crate::checks::{CheckOutcome, CheckResult};
 use crate::inventory::item::{Item, ItemKey, Need};
 use crate::inventory::{GroupInventory, ServiceInventory};
 use crate::schedule::CheckWork;
+use crate::state::findings::{CheckOutcome, CheckResult};
 use systole_protocol::FindingKind;
 
 fn send_inventory(pair: &mut Pair, item: ItemKey) {

@@ -2,11 +2,12 @@
 
 use super::{KEY, group, group_id, name};
 use crate::address::Outage;
-use crate::configure::GroupTraits;
+use crate::group::GroupTraits;
 use crate::incidents::incident::IncidentTiming;
 use crate::incidents::tracker::DaemonStart;
 use crate::saved::SavedEvidence;
-use crate::schedule::{CheckId, CheckPeriods, CheckWork, GroupActivity, Occasion};
+use crate::schedule::{CheckWork, Occasion};
+use crate::state::schedule::{CheckId, CheckPeriods, GroupActivity};
 use crate::{DaemonOrigin, Observer, ObserverEvent, ObserverSettings};
 use std::collections::BTreeSet;
 use std::time::Duration;

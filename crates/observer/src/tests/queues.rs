@@ -1,9 +1,9 @@
 //! Connections that no service accepts.
 
 use super::pair::{ALPHA, Pair};
-use crate::checks::CheckOutcome;
 use crate::schedule::CheckWork;
-use crate::schedule::waiting::QueuedClient;
+use crate::state::findings::CheckOutcome;
+use crate::state::schedule::QueuedClient;
 
 /// Lists the clients with these inodes as waiting, two seconds after the last check. Returns the lasting ones.
 fn list(pair: &mut Pair, clients: Result<&[u32], &str>, outcome: &CheckOutcome) -> usize {

@@ -3,7 +3,7 @@
 use super::availability::runs_beyond_reach;
 use super::{ProblemCause, StatusProblem, degraded, down, joined, readiness, switchover};
 use crate::FindingKind;
-use crate::text::{quoted, several};
+use crate::text::{first_clause, quoted, several};
 use crate::time::{LocalTimestamp, span};
 use systole_types::node_check::{CheckFailures, NodeCheckStatus};
 use systole_types::replication::DetailKind;
@@ -16,6 +16,8 @@ use systole_types::{ClaimState, Fitness, LeaderState, NodeName, UnknownLocation,
 /// If more groups than this have the same problems, they are reported together.
 const MAX_SEPARATE_GROUPS: usize = 3;
 
+/// Longer details of an error would hide the cure that follows them.
+const INLINE_DETAILS_MAX: usize = 160;
 /// Explains the term "warm" in messages.
 const WARM_HINT: &str = "with `warm=yes`, services must already be running on the standby";
 
@@ -131,6 +133,22 @@ pub fn replica_state(replica: &ReplicationStatus) -> &'static str {
             "connected, but not synchronous"
         }
         _ => "not connected",
+    }
+}
+
+/// Splits a long error into its cause, and the quoted log that follows the cure.
+fn split_failure(error: &str) -> (&str, String) {
+    let error = error.trim_end_matches('.');
+    let cause = first_clause(error);
+    match error.strip_prefix(cause) {
+        Some(rest) if rest.len() > INLINE_DETAILS_MAX => (
+            cause,
+            format!(
+                " - details: {}",
+                rest.trim_start_matches([':', ';', ',', '.', ' '])
+            ),
+        ),
+        _ => (error, String::new()),
     }
 }
 
@@ -262,12 +280,12 @@ impl ReportedGroup<'_> {
             return None;
         }
 
-        let why = group.failure.as_ref()?.trim_end_matches('.');
+        let (why, details) = split_failure(group.failure.as_ref()?);
         let peers = joined(group.unfit.iter().map(|(node, _)| node));
         let retry = waiting(retry, self.now_ms);
         let problem = down!(
             "{name} is not running on any node; {retry}. It failed on {peers}, and failed here: {why}; fix that, \
-             then run on each node: systole cleanup{argument}"
+             then run on each node: systole cleanup{argument}{details}"
         );
         Some(problem.because(ProblemCause::ServiceFailed(name.to_string())))
     }
@@ -571,10 +589,10 @@ impl ReportedGroup<'_> {
         Some(match group.fitness {
             Fitness::Fit => return None,
             Fitness::Failed
-                if let Some(why) = group.failure.as_ref().map(|why| why.trim_end_matches('.')) =>
+                if let Some((why, details)) = group.failure.as_deref().map(split_failure) =>
             {
                 degraded!(
-                    "{name} failed here: {why}; fix that, then run: systole cleanup{argument}"
+                    "{name} failed here: {why}; fix that, then run: systole cleanup{argument}{details}"
                 ).because(ProblemCause::ServiceFailed(name.to_string()))
             }
             Fitness::Failed => {

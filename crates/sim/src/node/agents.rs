@@ -84,6 +84,12 @@ pub struct AgentFaultCounts {
     pub unreachable: u32,
     /// The service runs on this node even while its group is on another.
     pub stray: u32,
+    /// This node lacks a disk that the service uses on the others.
+    pub(crate) lacks_mount: bool,
+    /// The inventories that this node asks for do not arrive.
+    pub(crate) loses_inventories: bool,
+    /// Failures hit only a worker, whose restart clients do not notice.
+    pub(crate) fails_in_worker: bool,
     /// A stop reports success without stopping anything. No cluster survives that, so it is used
     /// only to test the invariant checker.
     pub stop_lies: bool,

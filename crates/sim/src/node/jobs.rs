@@ -60,6 +60,7 @@ impl SimWorld {
         resource.taken_away &= job.kind == JobKind::Inspect;
         resource.was_found_taken_away &= job.kind == JobKind::Inspect;
         resource.expired = None;
+        self.observe_job(index, group, &job);
         self.supervise_job(index, group, job);
     }
 
@@ -158,10 +159,12 @@ impl SimWorld {
         self.report_arp_suppression(index);
         self.restore_lost_peers(index);
         self.restore_maintenance(index);
+        self.start_observer(index);
         self.input(index, Input::HandsUp { found });
         self.start_leader_checks(index);
         self.start_node_checks(index);
-        self.start_self_checks(index);
+        self.report_readiness(index);
+        self.wake_observers();
         if !self.has_haresources() {
             self.resume_monitoring(index);
         }

@@ -1,6 +1,6 @@
 //! The simulated hands process's steps in a voluntary move, and their faults.
 
-use super::readiness::PREFLIGHT_ERROR;
+use super::observer::PREFLIGHT_ERROR;
 use crate::clock::SECOND;
 use crate::world::{ScheduledEvent, SimWorld};
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl ProberFaultCounts {
 pub(crate) struct SimMove {
     pub(crate) faults: MoveFaultCounts,
     task: Option<MoveTask>,
-    began_at: u64,
+    pub(super) began_at: u64,
     /// The move that this node has prepared as its target, with its source.
     baseline: Option<(MoveId, usize)>,
     verification: Option<MoveVerification>,
@@ -132,6 +132,9 @@ impl SimWorld {
         }
 
         let report = match task.step {
+            MoveStep::PrepareTarget if let Some(report) = self.check_mounts_afresh(node, group) => {
+                Some(report)
+            }
             MoveStep::PrepareSource | MoveStep::PrepareTarget => {
                 self.preparation(node, group, task.step)
             }

@@ -116,6 +116,20 @@ pub enum Invariant {
     C6,
     /// With a witness, a group leaves a node whose disk hangs, and on which it cannot stop.
     C7,
+    /// Fine needs evidence: a comparison that has not run is named and delays a move, and a change makes a check due.
+    O1,
+    /// A finding lasts as long as its fault, through reloads, restarts, moves and maintenance.
+    O2,
+    /// The status says down if, and only if, clients are not served.
+    O3,
+    /// Nodes that hear each other give one verdict within two heartbeats.
+    O4,
+    /// A notified outage has the length that clients saw, and the cause that began it.
+    O5,
+    /// A change in progress is one line, and causes no notification.
+    O6,
+    /// No two lines of a status contradict each other.
+    O7,
 }
 
 impl Invariant {
@@ -125,7 +139,7 @@ impl Invariant {
         &[
             S1, S2, S3, S4, S5, S6, S7, S8, S9, S10, S11, S12, S13, S14, L1, L2, L3, L4, L5, L7,
             L8, L9, L10, L11, L12, L13, L14, L15, V1, V2, V3, V4, W1, W2, W3, W4, D1, D2, H1, H2,
-            H3, C1, C2, C3, C4, C5, C6, C7,
+            H3, C1, C2, C3, C4, C5, C6, C7, O1, O2, O3, O4, O5, O6, O7,
         ]
     };
 }

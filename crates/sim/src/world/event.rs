@@ -42,7 +42,7 @@ pub(crate) enum ScheduledEvent {
         task: MoveTask,
     },
     /// A hands process runs its periodic checks.
-    SelfCheck {
+    ObserverRound {
         node: usize,
         hands_life: u64,
     },

@@ -231,8 +231,8 @@ impl SimWorld {
                 word,
                 started_at,
             } => self.exit_service(node, &word, started_at),
-            ScheduledEvent::SelfCheck { node, hands_life } => {
-                self.run_self_checks(node, hands_life)
+            ScheduledEvent::ObserverRound { node, hands_life } => {
+                self.run_observer_round(node, hands_life)
             }
             ScheduledEvent::MoveStep {
                 node,
@@ -319,7 +319,7 @@ impl SimWorld {
     /// The delay is at most a second, because a repair may end the freeze early.
     pub(crate) fn postponed_until(&self, event: &ScheduledEvent) -> Option<u64> {
         let (ScheduledEvent::Task { node, .. }
-        | ScheduledEvent::SelfCheck { node, .. }
+        | ScheduledEvent::ObserverRound { node, .. }
         | ScheduledEvent::MoveStep { node, .. }
         | ScheduledEvent::HandsReady { node, .. }
         | ScheduledEvent::ArpProbe(ArpRound { node, .. })

@@ -28,6 +28,11 @@ fn is_routine(event: &Event) -> bool {
 impl SimWorld {
     /// Passes an input to a core, or adds it to the batch of reports.
     pub(crate) fn input(&mut self, index: usize, input: Input) {
+        if let Input::JobDone { id, group, .. } = &input
+            && let Some(observer) = self.observer(index)
+        {
+            observer.job_done(*group, *id);
+        }
         if let Some(window) = self.batch_window
             && input.is_group_report()
         {
@@ -68,6 +73,9 @@ impl SimWorld {
             tape.record_input(index, node.clock.shows(self.now), &input);
         }
         core.handle(node.clock.shows(self.now), input);
+        if self.is_watched {
+            self.track_status(index);
+        }
         self.note_maintenance(index);
         self.drain(index);
     }
@@ -166,6 +174,7 @@ impl SimWorld {
                     format!("{}: {event:?}", w.nodes[index].name)
                 });
                 self.track_lost_peers(index, &event);
+                self.observe_event(index, &event);
                 self.check_event(index, &event);
             }
             Output::Answer { id, answer } => self.check_answer(index, id, &answer),

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 pub(super) const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const TCP_ESTABLISHED: u32 = 1;
+const TCP_TIME_WAIT: u32 = 6;
 const TCP_CLOSE_WAIT: u32 = 8;
 pub(super) const TCP_LISTEN: u32 = 10;
 /// The size of `struct inet_diag_req_v2`.
@@ -51,6 +52,20 @@ pub fn tcp_owner(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<u32
     // A connection that waits for `accept` has no inode, and many kernels name root as its owner.
     let found = sockets.find(|socket| (socket.local, socket.remote) == ends && socket.inode != 0);
     Ok(found.map(|socket| socket.owner))
+}
+
+/// Returns the remote addresses of the open and the recently closed connections at a local address.
+///
+/// # Errors
+/// Fails if the kernel lacks the `tcp_diag` module.
+pub fn tcp_peers(local: IpAddr) -> io::Result<BTreeSet<IpAddr>> {
+    let sockets = list(TCP_ESTABLISHED, 0, 0)?
+        .into_iter()
+        .chain(list(TCP_TIME_WAIT, 0, 0)?);
+    Ok(sockets
+        .filter(|it| it.local.ip() == local)
+        .map(|it| it.remote.ip())
+        .collect())
 }
 
 /// A connection that the kernel has completed, and that no process has accepted.

@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_drivers::network::ClientProbe;
-use systole_drivers::probe::pages::{WEB_REQUESTS_MAX, request_pages};
-use systole_hands::peer_messages::{ProbeReply, ProbeRequest};
+use systole_drivers::probe::pages::request_pages;
 use systole_observer::address::PORTS_MAX;
+use systole_observer::moves::WEB_REQUESTS_MAX;
+use systole_protocol::{ProbeReply, ProbeRequest};
 use systole_types::readiness::service::ServiceResults;
 
 /// The most requests of one pair in this time. Further ones get no reply.

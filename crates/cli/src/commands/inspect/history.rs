@@ -42,9 +42,18 @@ pub struct HistoryArgs {
     /// Keep printing new events; with --json, one object on each line
     #[arg(long, short)]
     follow: bool,
+    /// Also show routine events, such as a link that comes up at a start; --json always does
+    #[arg(long)]
+    all: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
+}
+
+impl HistoryArgs {
+    fn shows(&self, event: &MergedEvent<'_>) -> bool {
+        self.all || self.json || !event.entry.routine
+    }
 }
 
 /// The history of each node.
@@ -59,8 +68,10 @@ pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
         }
         Err(error) => return output::fail(exit::NO_DAEMON, error),
     };
-    let mut lines = newest(
-        &histories,
+    let mut lines = order::merge(&histories);
+    lines.retain(|line| arguments.shows(line));
+    let mut lines = last_of(
+        lines,
         arguments
             .last
             .or(arguments.since.as_ref().map(|_| u32::MAX)),
@@ -74,7 +85,7 @@ pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
         }
     }
     if arguments.follow {
-        return follow::run(&histories, &lines, arguments.json, paths);
+        return follow::run(&histories, &lines, arguments, paths);
     }
 
     let text = if arguments.json {
@@ -88,7 +99,10 @@ pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
 /// Returns the latest events in order. Without an explicit count, the list never starts in the
 /// middle of an incident.
 pub fn newest(histories: &NodeHistories, last: Option<u32>) -> Vec<MergedEvent<'_>> {
-    let mut lines = order::merge(histories);
+    last_of(order::merge(histories), last)
+}
+
+fn last_of(mut lines: Vec<MergedEvent<'_>>, last: Option<u32>) -> Vec<MergedEvent<'_>> {
     let mut first = lines
         .len()
         .saturating_sub(last.map_or(DEFAULT_EVENT_COUNT, |last| last as usize));

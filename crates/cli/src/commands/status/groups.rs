@@ -6,17 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use systole_protocol::Finding;
 use systole_protocol::health::availability::runs_beyond_reach;
-use systole_protocol::health::detection;
+use systole_protocol::health::failover::promised_detection;
 use systole_protocol::health::readiness::reported;
 use systole_protocol::health::safeguards::is_unready_standby;
-use systole_protocol::health::{joined, replica_state, since};
+use systole_protocol::health::{detection, joined, replica_state, since};
 use systole_protocol::text::clean;
 use systole_protocol::time::span;
 use systole_types::grant::GrantArbiter;
 use systole_types::readiness::node::GroupReadiness;
 use systole_types::replication::DetailKind;
-use systole_types::status::GroupStatus;
-use systole_types::status::{MirrorStatus, VolumeStatus};
+use systole_types::status::{ClientService, GroupStatus, MirrorStatus, VolumeStatus};
 use systole_types::{
     ClaimState, ClusterStatus, Fitness, LeaderState, NodeName, UnknownLocation, WarmState,
 };
@@ -54,7 +53,7 @@ pub fn groups(
         let mut notes = String::new();
         // The problem at the top of the status has the cause of a failure.
         let is_explained = unready || group.failure.is_some() && group.here == ClaimState::Idle;
-        if !group.why.is_empty() && !is_explained {
+        if !group.why.is_empty() && group.why != GroupStatus::FOUND_STOPPED && !is_explained {
             // The reason for a finished start or move, such as a dead peer, may no longer apply.
             let has_moved_away = group.here == ClaimState::Idle && !group.active_nodes.is_empty();
             let is_past = group.here == ClaimState::Running && group.left_failed.is_none()

@@ -91,7 +91,9 @@ pub(super) fn service(
     }
     collector.follow_paths();
 
+    let links = collector.links_in(&sources.container_data);
     let mut inventory = collector.finish(sources.follows_script);
+    inventory.links = links;
     inventory.name = sources.name;
     inventory
 }
@@ -373,6 +375,21 @@ impl Collector<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns root's symbolic links in these paths. Without one, Docker would create an empty directory instead.
+    fn links_in(&self, paths: &[PathBuf]) -> BTreeMap<PathBuf, PathBuf> {
+        let mut links = BTreeMap::new();
+        for path in paths.iter().flat_map(|path| path.ancestors()) {
+            if !self.is_excluded(path)
+                && path.symlink_metadata().is_ok_and(|it| it.uid() == 0)
+                && let Ok(target) = path.read_link()
+                && target.to_str().is_some()
+            {
+                links.insert(path.to_owned(), target);
+            }
+        }
+        links
     }
 
     fn is_excluded(&self, path: &Path) -> bool {

@@ -1,5 +1,6 @@
 //! Answers *same*, *different* or *missing* on a standby for each item of a service's inventory.
 
+use super::author::private_depth;
 use super::machine::{MachineView, StateError};
 use super::mounts::{has_files, is_network_state, is_on_demand};
 use std::path::Path;
@@ -81,6 +82,14 @@ pub(super) fn service(
         }
     }
 
+    for (link, target) in &inventory.links {
+        if !leads_to(link, target) {
+            let name = ItemKey::Path(link.clone()).public_name(private_depth(link));
+            comparison
+                .missing
+                .push(format!("{name} as the same symbolic link"));
+        }
+    }
     comparison.different.splice(..0, absent);
     for gap in &inventory.gaps {
         let text = format!("{} of {} (not compared)", gap, inventory.name);
@@ -99,6 +108,13 @@ fn changes_needs(Item(key, _, need): &Item, likeness: Likeness) -> bool {
         (ItemKey::File(_), Likeness::Absent) => *need == Need::Unsure,
         _ => false,
     }
+}
+
+/// The target may be written in another way here, or lie on a disk that only the active node has mounted.
+fn leads_to(link: &Path, target: &Path) -> bool {
+    let real = link.with_file_name(target).canonicalize().ok();
+    link.read_link().is_ok_and(|own| own == target)
+        || real.is_some() && real == link.canonicalize().ok()
 }
 
 fn is_key_file(path: &Path) -> bool {
@@ -125,4 +141,21 @@ fn unmounted(point: &Path, expected: &str) -> Result<Likeness, StateError> {
         return Ok(Likeness::Different);
     }
     Ok(Likeness::Absent)
+}
+
+#[cfg(test)]
+#[test]
+fn only_a_link_to_the_same_place_stands_for_a_link() -> std::io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let at = |name: &str| root.path().join(name);
+    for name in ["disk", "plain"] {
+        std::fs::create_dir(at(name))?;
+    }
+    std::os::unix::fs::symlink("disk", at("relative"))?;
+    std::os::unix::fs::symlink("plain", at("other"))?;
+
+    let results =
+        ["relative", "other", "plain", "absent"].map(|name| leads_to(&at(name), &at("disk")));
+    assert_eq!(results, [true, false, false, false]);
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use super::author::Author;
 use super::backends::HostNames;
 use super::config_files;
-use super::mounts::MountTable;
+use super::mounts::{MountTable, mount_state};
 use super::packages::{PackageCache, PackageError};
 use crate::probe::space::lack_of_space;
 use sha2::{Digest as _, Sha256};
@@ -53,7 +53,7 @@ impl<'a> MachineView<'a> {
             ItemKey::Log(path) => self.owner_state(path),
             ItemKey::Listing(path) => listing_state(path).map(Some),
             ItemKey::Program(path) => Ok(metadata(path)?.map(|found| found.len().to_string())),
-            ItemKey::Mount(path) => Ok(self.mounts()?.at(path).map(|mount| mount.state())),
+            ItemKey::Mount(path) => Ok(self.mounts()?.at(path).map(mount_state)),
             ItemKey::Space(path) => Ok(lack_of_space(&path.to_string_lossy())
                 .is_none()
                 .then(String::new)),

@@ -2,54 +2,26 @@
 
 use super::author::Author;
 use super::config_files;
-use crate::services::kinds::compose::volumes::NETWORK_FILE_SYSTEMS;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use systole_io::files::{self, FileError};
+use systole_io::mounts::Mount;
 
 /// The most directory entries that are searched for a file.
 const SEARCHED_MAX: usize = 200;
 const MOUNT_COMMANDS: [&str; 5] = ["fusermount", "fusermount3", "mount", "sshfs", "umount"];
 
-/// One line of /proc/mounts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Mount {
-    pub point: PathBuf,
-    source: String,
-    kind: String,
-    is_writable: bool,
+/// Which local file system a node uses does not matter to its services.
+pub(super) fn mount_state(mount: &Mount) -> String {
+    let place = if mount.is_network() {
+        "network"
+    } else {
+        "local"
+    };
+    format!("{place} {}", if mount.is_writable { "rw" } else { "ro" })
 }
 
-impl Mount {
-    fn parse(line: &str) -> Option<Mount> {
-        let [source, point, kind, options, ..] = line.split(' ').collect::<Vec<_>>()[..] else {
-            return None;
-        };
-        Some(Mount {
-            point: point.replace("\\040", " ").into(),
-            source: source.to_owned(),
-            kind: kind.to_owned(),
-            is_writable: options.split(',').next() == Some("rw"),
-        })
-    }
-
-    /// Returns whether its data are on another machine.
-    pub fn is_network(&self) -> bool {
-        NETWORK_FILE_SYSTEMS.contains(&self.kind.as_str())
-    }
-
-    /// Which local file system a node uses does not matter to its services.
-    pub fn state(&self) -> String {
-        let place = if self.is_network() {
-            "network"
-        } else {
-            "local"
-        };
-        format!("{place} {}", if self.is_writable { "rw" } else { "ro" })
-    }
-}
-
-/// Returns whether [`Mount::state`] describes a network file system.
+/// Returns whether [`mount_state`] describes a network file system.
 pub(super) fn is_network_state(state: &str) -> bool {
     state.starts_with("network ")
 }
@@ -61,9 +33,7 @@ pub(super) struct MountTable(Vec<Mount>);
 impl MountTable {
     /// Reads the table of this thread's mount namespace.
     pub fn read() -> Result<MountTable, FileError> {
-        let bytes = files::read("/proc/thread-self/mounts")?.unwrap_or_default();
-        let text = String::from_utf8_lossy(&bytes);
-        Ok(MountTable(text.lines().filter_map(Mount::parse).collect()))
+        systole_io::mounts::all().map(MountTable)
     }
 
     /// Returns the topmost mount on exactly this directory.

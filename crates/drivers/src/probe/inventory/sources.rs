@@ -21,8 +21,10 @@ pub(super) struct ServiceSources {
     /// The names after which its files in /etc may be called.
     pub names: BTreeSet<String>,
     pub unit: Option<String>,
-    /// The paths of the host that its containers read, or share with the other node.
+    /// The devices and paths of the host that its containers read, or share with the other node.
     pub container_paths: Vec<PathBuf>,
+    /// The paths of the host to which they write.
+    pub container_data: Vec<PathBuf>,
     /// Whether a script of the group, up to this service, may mount or create anything when it starts.
     pub follows_script: bool,
     pub gaps: Vec<String>,
@@ -47,8 +49,11 @@ impl ServiceSources {
             sources.names.insert(agent.program_name());
             return sources;
         };
-        match project.host_paths().await {
-            Ok(paths) => sources.container_paths = paths,
+        match project.host_needs().await {
+            Ok(needs) => {
+                sources.container_paths = needs.paths;
+                sources.container_data = needs.data;
+            }
             Err(_) => sources.gaps.push("the mounts of its containers".to_owned()),
         }
         sources

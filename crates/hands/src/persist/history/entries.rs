@@ -1,10 +1,10 @@
 //! The bounded list of history entries. The same event for many groups becomes one entry, and a
 //! failure loop keeps only its first and last round, so that neither evicts the root cause.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use systole_protocol::HistoryEntry;
 use systole_protocol::text::{clean, several};
-use systole_types::NodeName;
+use systole_types::{Event, LinkName, NodeName};
 
 /// The placeholder for the group name in a message.
 pub const GROUP: &str = "\u{fffc}";
@@ -24,6 +24,8 @@ pub struct HistoryEntries {
     /// The entries that a new group event can still be merged into, oldest first: those added since
     /// the last event that concerned no group.
     open: Vec<MergeableEntry>,
+    /// The links whose failure is recorded, so that their return is news.
+    dead_links: BTreeSet<(NodeName, LinkName)>,
 }
 
 #[derive(Debug)]
@@ -49,6 +51,7 @@ impl HistoryEntries {
                 .unwrap_or_default(),
             entries,
             open: Vec::new(),
+            dead_links: BTreeSet::new(),
         }
     }
 
@@ -70,6 +73,23 @@ impl HistoryEntries {
     pub fn note(&mut self, at_ms: u64, text: &str) {
         self.open.clear();
         self.push(at_ms, text);
+    }
+
+    /// Marks the newest entry, which is that of `event`, if an administrator would not mention it to a colleague.
+    pub fn mark_routine(&mut self, event: &Event) {
+        let is_routine = match event {
+            Event::LinkDead { node, link } => {
+                self.dead_links.insert((node.clone(), link.clone()));
+                false
+            }
+            Event::LinkUp { node, link } => !self.dead_links.remove(&(node.clone(), link.clone())),
+            // The peer records its own start and restart.
+            Event::PeerState { .. } | Event::PeerRestarting { .. } => true,
+            _ => false,
+        };
+        if is_routine && let Some(newest) = self.entries.back_mut() {
+            newest.routine = true;
+        }
     }
 
     /// Adds an event of a group. `sentence` contains [`GROUP`] in place of the name.
@@ -159,6 +179,7 @@ impl HistoryEntries {
             at_ms,
             text: clean(text, TEXT),
             heard: self.heard.clone(),
+            routine: false,
         });
         if self.entries.len() > KEPT {
             self.entries.pop_front();

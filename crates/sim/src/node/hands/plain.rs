@@ -20,7 +20,7 @@ const OVERLOADED_NS: u64 = 1500 * MS;
 
 impl SimWorld {
     /// Defines the node's groups for its supervisor.
-    pub(super) fn plain_groups(&self, index: usize) -> Vec<ResourceGroup> {
+    pub(crate) fn plain_groups(&self, index: usize) -> Vec<ResourceGroup> {
         let node = &self.nodes[index];
         let mut groups = Vec::new();
         for (slot, settings) in node.settings.groups.iter().enumerate() {

@@ -354,7 +354,7 @@ impl SimWorld {
 
     fn report_outcome(&mut self, index: usize, slot: usize, job: &Job, outcome: JobOutcome) {
         self.nodes[index].resources[slot].job = None;
-        self.wake_self_checks();
+        self.wake_observers();
         self.trace(|w| {
             let name = &w.nodes[index].name;
             format!("{name}: {:?} of group {slot} ends: {outcome:?}", job.kind)

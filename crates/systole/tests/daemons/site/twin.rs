@@ -11,6 +11,7 @@ pub mod request;
 mod runner;
 pub mod sites;
 mod step;
+mod verdicts;
 
 use crate::install::package_of;
 use crate::postgresql::disk::LoopDisk;

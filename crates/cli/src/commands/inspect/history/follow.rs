@@ -1,7 +1,7 @@
 //! `systole history --follow`: prints events as they happen, also across restarts of the daemon.
 
 use super::order::{self, MergedEvent};
-use super::{NodeHistories, event_json};
+use super::{HistoryArgs, NodeHistories, event_json};
 use crate::commands::client::{ClientError, ControlClient, History, HistoryRevision};
 use crate::commands::output;
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ impl SeenEvents {
 pub(super) fn run(
     histories: &NodeHistories,
     first: &[MergedEvent<'_>],
-    json: bool,
+    arguments: &HistoryArgs,
     paths: &Paths,
 ) -> ExitCode {
     let began_ms = systole_sys::wait::wall_ms();
@@ -60,11 +60,11 @@ pub(super) fn run(
 
     let mut revision = String::new();
     let mut is_connected = true;
-    let mut written = print(first, json);
+    let mut written = print(first, arguments);
     while written.is_ok() {
         let fetched = fetch_after_change(ControlClient::of(paths), &mut revision);
         match &fetched {
-            Ok(histories) => written = print(&seen.take_new(histories, began_ms), json),
+            Ok(histories) => written = print(&seen.take_new(histories, began_ms), arguments),
             Err(error @ ClientError::Outdated) => return output::fail(exit::REFUSED, error),
             Err(_) if is_connected => {
                 eprintln!("systole: the daemon does not answer; waiting for it")
@@ -97,10 +97,10 @@ fn fetch_after_change(
     }
 }
 
-fn print(events: &[MergedEvent<'_>], json: bool) -> io::Result<()> {
+fn print(events: &[MergedEvent<'_>], arguments: &HistoryArgs) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    for event in events {
-        if json {
+    for event in events.iter().filter(|event| arguments.shows(event)) {
+        if arguments.json {
             writeln!(out, "{}", event_json(event))?;
             continue;
         }

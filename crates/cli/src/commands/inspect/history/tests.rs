@@ -10,6 +10,7 @@ fn node(name: &str) -> NodeName {
 /// Creates an entry that was written when the peer's latest known entry was number `heard`.
 fn entry(number: u64, at_ms: u64, text: &str, (peer, heard): (&str, u64)) -> HistoryEntry {
     HistoryEntry {
+        routine: false,
         number,
         at_ms,
         text: text.into(),

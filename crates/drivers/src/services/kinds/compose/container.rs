@@ -96,6 +96,20 @@ pub struct HostConfig {
     pub others: BTreeMap<String, serde_json::Value>,
 }
 
+impl HostConfig {
+    /// Returns the host's paths of `devices:`.
+    pub fn devices(&self) -> impl Iterator<Item = PathBuf> {
+        let devices = self
+            .others
+            .get("Devices")
+            .and_then(serde_json::Value::as_array);
+        devices
+            .into_iter()
+            .flatten()
+            .filter_map(|it| Some(it["PathOnHost"].as_str()?.into()))
+    }
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct PortBinding {

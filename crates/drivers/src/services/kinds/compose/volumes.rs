@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use systole_config::{Resource, ResourceGroup};
-use systole_io::files;
+use systole_io::mounts::NETWORK_FILE_SYSTEMS;
+use systole_io::{files, mounts};
 
 /// Bind mounts from these paths belong to the machine, and hold no data of the project.
 const MACHINE_PATHS: [&str; 9] = [
@@ -23,16 +24,6 @@ const MACHINE_PATHS: [&str; 9] = [
     "/sys",
     "/tmp",
     "/var/run",
-];
-/// The file systems whose data are on other machines.
-pub(crate) const NETWORK_FILE_SYSTEMS: [&str; 7] = [
-    "nfs",
-    "nfs4",
-    "cifs",
-    "smb3",
-    "ceph",
-    "fuse.glusterfs",
-    "fuse.sshfs",
 ];
 /// Where the images of database servers keep their data.
 const DATABASE_PATHS: [&str; 2] = ["/var/lib/mysql", "/var/lib/postgresql"];
@@ -209,7 +200,11 @@ impl ProjectVolume {
     }
 
     /// Refines the kind by what is on the disk. Returns `None` for a socket or a device. Blocks.
-    fn examined(mut self, mount_table: &str, all: &[PathBuf]) -> Result<Option<ProjectVolume>> {
+    fn examined(
+        mut self,
+        mount_table: &[mounts::Mount],
+        all: &[PathBuf],
+    ) -> Result<Option<ProjectVolume>> {
         if matches!(
             self.kind,
             VolumeKind::Foreign | VolumeKind::Network | VolumeKind::Memory
@@ -237,15 +232,8 @@ impl ProjectVolume {
     }
 }
 
-fn is_on_network(path: &Path, mount_table: &str) -> bool {
-    let mounts = mount_table.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(1);
-        fields.next().zip(fields.next())
-    });
-    let nearest = mounts
-        .filter(|(point, _)| path.starts_with(point))
-        .max_by_key(|(point, _)| point.len());
-    nearest.is_some_and(|(_, kind)| NETWORK_FILE_SYSTEMS.contains(&kind))
+fn is_on_network(path: &Path, mount_table: &[mounts::Mount]) -> bool {
+    mounts::holding(mount_table, path).is_some_and(mounts::Mount::is_network)
 }
 
 /// Searches the top of a tree, without the other volumes in it.
@@ -282,26 +270,37 @@ fn is_database_mount(container: &Container, mount: &Mount) -> bool {
             && image.any(|word| matches!(word, "redis" | "valkey"))
 }
 
+/// What the containers of a project need of their host.
+#[derive(Debug, Default)]
+pub struct HostNeeds {
+    /// The devices, and the paths that they read or share with the other node.
+    pub paths: Vec<PathBuf>,
+    /// The paths to which they write, as the project names them. Replication follows symbolic links in these.
+    pub data: Vec<PathBuf>,
+}
+
 impl ComposeProject {
-    /// Returns the paths of the host that the standby must have as well: the read-only bind mounts, and the
-    /// shared ones. Docker would mount an empty directory for a share that is not mounted.
-    pub async fn host_paths(&self) -> Result<Vec<PathBuf>> {
-        let mut paths = Vec::new();
+    /// Returns what the containers need of their host, by the engine's description of them.
+    pub async fn host_needs(&self) -> Result<HostNeeds> {
+        let mut needs = HostNeeds::default();
         for container in self.containers().await? {
-            let read_only = container
-                .mounts
-                .into_iter()
-                .filter(|it| it.kind == "bind" && !it.is_writable);
-            paths.extend(read_only.map(|mount| mount.source));
+            needs.paths.extend(container.host_config.devices());
+            for mount in container.mounts.into_iter().filter(|it| it.kind == "bind") {
+                if mount.is_writable {
+                    needs.data.push(mount.source);
+                } else {
+                    needs.paths.push(mount.source);
+                }
+            }
         }
         for volume in self.volumes().await? {
             let is_shared = self.policy.configured_treatment(&volume) == Ok(Treatment::Shared);
             // The engine itself mounts a volume that has a name.
             if is_shared && volume.name.starts_with('/') {
-                paths.push(volume.path);
+                needs.paths.push(volume.path);
             }
         }
-        Ok(paths)
+        Ok(needs)
     }
 
     /// Returns the project's directory, volumes and writable bind mounts, parents first.
@@ -329,7 +328,7 @@ impl ComposeProject {
         }
 
         tokio::task::spawn_blocking(move || {
-            let mount_table = files::read_text("/proc/self/mounts")?.unwrap_or_default();
+            let mount_table = mounts::all()?;
             let paths: Vec<_> = found.values().map(|volume| volume.path.clone()).collect();
             let mut volumes = Vec::new();
             for volume in found.into_values() {
@@ -391,8 +390,13 @@ impl ComposeProject {
 #[cfg(test)]
 #[test]
 fn nearest_mount_decides_whether_a_path_is_shared() {
-    let table = "/dev/a / ext4 rw\nnas:/x /mnt/nas nfs4 rw\n/dev/b /mnt/nas/local xfs rw\n";
+    let table = [
+        "9 1 0:5 / / rw - ext4 /dev/a rw",
+        "9 1 0:5 / /mnt/nas rw - nfs4 nas:/x rw",
+        "9 1 0:5 / /mnt/nas/local rw - xfs /dev/b rw",
+    ];
+    let table: Vec<_> = table.into_iter().filter_map(mounts::Mount::parse).collect();
     let shared = ["/mnt/nas/a", "/mnt/nas/local/a", "/mnt/nasty"]
-        .map(|path| is_on_network(Path::new(path), table));
+        .map(|path| is_on_network(Path::new(path), &table));
     assert_eq!(shared, [true, false, false]);
 }

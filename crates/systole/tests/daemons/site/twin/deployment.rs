@@ -5,6 +5,7 @@ use super::client::TwinClient;
 use super::notifications::{RECORD, SentNotification};
 use super::request::{ADDRESS, RequestKind, UPLOAD_BYTES};
 use super::sites::TwinSite;
+use super::verdicts::SeenStatus;
 use crate::install::PACKAGE;
 use crate::postgresql::disk::LoopDisk;
 use crate::site::compose::shop;
@@ -118,7 +119,9 @@ impl Deployment {
 
             self.site.form_pair([alpha, beta], witness);
             self.nodes().for_each(|node| _ = node.sh(RECORD));
-            println!("After the setup:\n{}", self.status_lines().join("\n"));
+            for status in self.statuses() {
+                println!("After the setup: {}", status.text);
+            }
             wait("the first copy", || self.nodes().all(review_status));
 
             let responses = visitor.since(began);
@@ -221,16 +224,21 @@ impl Deployment {
         }
     }
 
-    /// Returns the verdict and the problems of each node whose status is not fine.
-    pub fn status_lines(&self) -> Vec<String> {
-        let statuses = self
-            .nodes()
-            .filter(|node| node.is_on())
-            .map(|node| node.attempt("systole status"));
-        statuses
-            .filter(|(is_fine, _)| !is_fine)
-            .map(|(_, text)| format!("--- status\n{}", text.split("\n\n").next().unwrap()))
-            .collect()
+    /// Asks each node that is on for its status.
+    pub fn statuses(&self) -> Vec<SeenStatus> {
+        let mut all = Vec::new();
+        for node in self.nodes().filter(|node| node.is_on()) {
+            let began = Instant::now();
+            let (exit, output) = node.run("systole status");
+            let text = output.split("\n\n").next().unwrap().to_owned();
+            all.push(SeenStatus {
+                began,
+                ended: Instant::now(),
+                code: exit.code(),
+                text,
+            });
+        }
+        all
     }
 
     /// Counts the confirmed rows and uploads that the active node has lost since the last call.

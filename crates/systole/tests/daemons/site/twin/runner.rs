@@ -5,6 +5,7 @@ use super::report::{ActionResult, Tenths, TwinOutage};
 use super::request::RequestKind;
 use super::sites::TwinSite;
 use super::step::{ActionStep, Machines, TwinAction};
+use super::verdicts::SeenStatus;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -96,6 +97,7 @@ impl Twins {
         self.attempt(|twins| twins.prepare(action));
 
         self.began = Instant::now();
+        let mut statuses = Vec::new();
         for step in &action.steps {
             self.note(&format!("{step:?}"));
             self.attempt(|twins| twins.perform(*step));
@@ -103,7 +105,7 @@ impl Twins {
                 step,
                 ActionStep::Watch(_) | ActionStep::Command(..) | ActionStep::ServedBy(_)
             ) {
-                self.result.messages.extend(self.pair.status_lines());
+                statuses.extend(self.pair.statuses());
             }
         }
 
@@ -129,6 +131,7 @@ impl Twins {
         }
         self.attempt(|twins| twins.pair.wait_for_end_of_incidents());
         self.judge_notifications(action);
+        self.judge_statuses(&statuses);
         std::mem::take(&mut self.result)
     }
 
@@ -146,6 +149,25 @@ impl Twins {
                 "--- notification from {node} after {:.0?}\n{text}",
                 one.at - self.began
             ));
+        }
+    }
+
+    fn judge_statuses(&mut self, statuses: &[SeenStatus]) {
+        let mut pages = self
+            .pair
+            .client()
+            .since(self.began - Duration::from_secs(10));
+        pages.retain(|response| response.kind == RequestKind::Page);
+        for status in statuses {
+            if let Some(fault) = status.fault(&pages) {
+                self.result.notifications += &format!(", **{fault}**");
+            }
+            if status.code != Some(0) {
+                let after = status.began - self.began;
+                self.result
+                    .messages
+                    .push(format!("--- status after {after:.0?}\n{}", status.text));
+            }
         }
     }
 
