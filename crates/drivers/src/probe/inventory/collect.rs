@@ -4,7 +4,7 @@ use super::author::{Author, ReachedPath, private_depth};
 use super::backends::{BACKENDS_MAX, HostNames};
 use super::config_files::{self, FILE_BYTES_MAX};
 use super::machine::{MachineView, StateError, metadata};
-use super::mounts::has_files;
+use super::mounts::{LOCAL_DISK, has_files};
 use super::programs::ServicePrograms;
 use super::sources::{CollectionScope, ServiceSources};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -84,15 +84,22 @@ pub(super) fn service(
     }
     let of_process = programs.first_user.map_or(Author::Anybody, Author::of_user);
     collector.enqueue(programs.paths.clone(), Origin::Named, of_process);
-    let granted = sources.container_paths.iter().chain(&programs.devices);
+    let needs = &sources.containers;
+    let granted = needs
+        .paths
+        .iter()
+        .chain(&needs.shared)
+        .chain(&programs.devices);
     collector.enqueue(granted.cloned(), Origin::Named, Author::Root);
     if collector.add_programs(&sources, &programs).is_err() {
         collector.gaps.push("its packages".to_owned());
     }
     collector.follow_paths();
 
-    let links = collector.links_in(&sources.container_data);
+    let links = collector.links_in(&needs.data);
+    let shared = collector.shared_without_mount(&needs.shared);
     let mut inventory = collector.finish(sources.follows_script);
+    inventory.items.extend(shared);
     inventory.links = links;
     inventory.name = sources.name;
     inventory
@@ -390,6 +397,26 @@ impl Collector<'_, '_> {
             }
         }
         links
+    }
+
+    /// Shared data that lies on no mount of its own is required like a local disk: the standby must have files there.
+    fn shared_without_mount(&mut self, paths: &[PathBuf]) -> Vec<Item> {
+        let mut items = Vec::new();
+        for path in paths {
+            let is_on_mount = path
+                .ancestors()
+                .any(|point| self.keys.contains_key(&ItemKey::Mount(point.to_owned())));
+            if is_on_mount || self.is_excluded(path) {
+                continue;
+            }
+            let key = ItemKey::Mount(path.clone());
+            match has_files(path) {
+                Ok(true) => items.push(Item(key, LOCAL_DISK.to_owned(), Need::Required)),
+                Ok(false) => {}
+                Err(_) => self.add_gap(&key),
+            }
+        }
+        items
     }
 
     fn is_excluded(&self, path: &Path) -> bool {

@@ -11,6 +11,9 @@ use systole_io::mounts::Mount;
 const SEARCHED_MAX: usize = 200;
 const MOUNT_COMMANDS: [&str; 5] = ["fusermount", "fusermount3", "mount", "sshfs", "umount"];
 
+/// The [`mount_state`] of a writable disk.
+pub(super) const LOCAL_DISK: &str = "local rw";
+
 /// Which local file system a node uses does not matter to its services.
 pub(super) fn mount_state(mount: &Mount) -> String {
     let place = if mount.is_network() {

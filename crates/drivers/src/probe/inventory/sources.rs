@@ -3,6 +3,7 @@
 use super::mounts;
 use crate::services::agent::ServiceAgent;
 use crate::services::group::GroupServices;
+use crate::services::kinds::compose::volumes::HostNeeds;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -21,10 +22,7 @@ pub(super) struct ServiceSources {
     /// The names after which its files in /etc may be called.
     pub names: BTreeSet<String>,
     pub unit: Option<String>,
-    /// The devices and paths of the host that its containers read, or share with the other node.
-    pub container_paths: Vec<PathBuf>,
-    /// The paths of the host to which they write.
-    pub container_data: Vec<PathBuf>,
+    pub containers: HostNeeds,
     /// Whether a script of the group, up to this service, may mount or create anything when it starts.
     pub follows_script: bool,
     pub gaps: Vec<String>,
@@ -50,10 +48,7 @@ impl ServiceSources {
             return sources;
         };
         match project.host_needs().await {
-            Ok(needs) => {
-                sources.container_paths = needs.paths;
-                sources.container_data = needs.data;
-            }
+            Ok(needs) => sources.containers = needs,
             Err(_) => sources.gaps.push("the mounts of its containers".to_owned()),
         }
         sources

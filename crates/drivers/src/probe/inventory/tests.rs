@@ -98,6 +98,25 @@ fn write_old(path: &str, content: &str) {
 const NONE: &[&str] = &[];
 
 #[test]
+fn shared_path_needs_files_on_the_standby() {
+    in_private_network(|| async {
+        let mut shop = Shop::start();
+        let directory = tempfile::tempdir_in("/").unwrap();
+        let photo = directory.path().join("photo");
+        fs::write(&photo, "data").unwrap();
+        let mut sources = ServiceSources::default();
+        sources.containers.shared.push(directory.path().to_owned());
+        let mut machine = MachineView::new(&mut shop.packages);
+        let inventory = collect::service(&mut machine, &CollectionScope::default(), sources, &[]);
+        assert_eq!(shop.compare(&inventory), [NONE; 3]);
+
+        fs::remove_file(photo).unwrap();
+        let [missing_mounts, ..] = shop.compare(&inventory);
+        assert_eq!(missing_mounts.len(), 1);
+    });
+}
+
+#[test]
 fn missing_input_is_told_from_what_the_service_makes_or_may_not_need() {
     in_private_network(|| async {
         let mut shop = Shop::start();

@@ -273,8 +273,10 @@ fn is_database_mount(container: &Container, mount: &Mount) -> bool {
 /// What the containers of a project need of their host.
 #[derive(Debug, Default)]
 pub struct HostNeeds {
-    /// The devices, and the paths that they read or share with the other node.
+    /// The devices, and the paths that they only read.
     pub paths: Vec<PathBuf>,
+    /// The paths whose data both nodes reach without replication.
+    pub shared: Vec<PathBuf>,
     /// The paths to which they write, as the project names them. Replication follows symbolic links in these.
     pub data: Vec<PathBuf>,
 }
@@ -297,7 +299,7 @@ impl ComposeProject {
             let is_shared = self.policy.configured_treatment(&volume) == Ok(Treatment::Shared);
             // The engine itself mounts a volume that has a name.
             if is_shared && volume.name.starts_with('/') {
-                needs.paths.push(volume.path);
+                needs.shared.push(volume.path);
             }
         }
         Ok(needs)
