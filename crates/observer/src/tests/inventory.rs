@@ -70,6 +70,7 @@ fn mounts_are_checked_once_more_after_a_takeover() {
     let mut pair = pair_with_a_missing_mount();
     check(&mut pair, CheckOutcome::Passed);
     pair.start_on(BETA);
+    assert_eq!(pair.start_check(BETA, &CheckWork::Mounts), None);
     pair.settle();
     let id = pair.start_check(BETA, &CheckWork::Mounts).unwrap();
     pair.nodes[BETA].record_comparison(id, Vec::new());

@@ -75,7 +75,7 @@ fn quotations(manual: &str) -> Vec<(&str, &str)> {
     all
 }
 
-/// The constructors of `TaskReport` only pass on the text of their callers.
+/// The constructors of `TaskReport`, and the conversion of check results, only pass on the text of their callers.
 fn creates_findings(code: &str) -> bool {
     let calls = [
         "Finding::new(",
@@ -83,7 +83,8 @@ fn creates_findings(code: &str) -> bool {
         "TaskReport::group_problem(",
         "TaskReport::remark(",
     ];
-    !code.contains("impl TaskReport {") && calls.iter().any(|call| code.contains(call))
+    let passes_on = code.contains("impl TaskReport {") || code.contains("fn finding_of(");
+    !passes_on && calls.iter().any(|call| code.contains(call))
 }
 
 #[test]

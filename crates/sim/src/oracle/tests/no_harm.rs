@@ -46,7 +46,7 @@ fn failed_preflight_check_of_the_standby_degrades_both_nodes() {
             },
             is_broken,
         );
-        world.run(5 * SECOND).unwrap();
+        world.run(crate::oracle::ready::FINDING_TIME).unwrap();
         assert_eq!([world.is_fine(0), world.is_fine(1)], [!is_broken; 2]);
     }
 }
