@@ -193,6 +193,16 @@ impl Observer {
         }
     }
 
+    /// A peer whose daemon has just started has forgotten both what it said and what it was told.
+    pub(crate) fn resynchronize_clients(&mut self, peer: &NodeName) {
+        self.clients.received.remove(peer);
+        let own = Vec::from_iter(self.own_clients());
+        if !own.is_empty() {
+            self.messages
+                .push_back((peer.clone(), ObserverMessage::Clients(own)));
+        }
+    }
+
     /// Handles what a peer knows of the clients of its groups.
     pub fn receive_clients(&mut self, from: NodeName, all: Vec<(GroupId, ClientService)>) {
         self.clients

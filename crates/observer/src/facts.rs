@@ -78,6 +78,7 @@ impl Observer {
     ) {
         if facts.wants_reply {
             self.share_all_runs();
+            self.resynchronize_clients(&from);
             let own = self.own_facts(default_routes);
             self.messages
                 .push_back((from.clone(), ObserverMessage::Facts(own)));
