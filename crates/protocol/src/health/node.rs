@@ -165,7 +165,7 @@ fn refused(name: &NodeName, problem: &PeerProblem) -> Option<StatusProblem> {
         )),
         PeerProblem::NoDaemon => Some(degraded!(
             "node {name} sends no heartbeats: the host is up, but systoled is not running there, or its firewall \
-             rejects them. Run on {name}: systemctl start systoled"
+             rejects them. If {name} is new, run `systole join` there; otherwise: systemctl start systoled"
         )),
         PeerProblem::OneWay
         | PeerProblem::LaterVersion { .. }
