@@ -4,6 +4,7 @@
 //! A timeout kills it with its descendants. The run ends when the program exits, even if a daemon
 //! that it started keeps the output pipes open.
 
+pub mod credentials;
 pub mod tree;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

@@ -7,6 +7,7 @@ use rustix::process::{Pid, Uid, geteuid};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsFd;
 use std::path::PathBuf;
+use systole_io::process::credentials::Credentials;
 use systole_sys::netlink;
 
 /// Whether `user` is root or the account that this thread acts as. Only these may run the database.
@@ -39,9 +40,7 @@ impl Process {
 
     /// Returns the real user ID, which a set-user-ID program does not change.
     pub fn owner(self) -> Option<Uid> {
-        let status = files::read_text(self.file("status")).ok()?;
-        let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
-        Some(Uid::from_raw(ids.split_whitespace().next()?.parse().ok()?))
+        Some(Uid::from_raw(Credentials::read(self.file("status"))?.user))
     }
 
     /// Returns the system unit that contains the process, such as `mariadb.service`.

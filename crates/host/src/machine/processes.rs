@@ -3,6 +3,7 @@
 
 use rustix::process::{Pid, Signal};
 use std::collections::{BTreeMap, BTreeSet};
+use systole_io::process::credentials::Credentials;
 pub use systole_io::process::tree::ProcessStat;
 use systole_io::process::tree::descendants;
 
@@ -12,13 +13,9 @@ pub fn ticks_now() -> u64 {
     std::time::Duration::try_from(now).map_or(0, |now| systole_protocol::time::ms(now) / 10)
 }
 
-/// Returns the real user of a process. Unlike its name, a user cannot choose that, and unlike the
-/// effective user, it is not changed by running a set-uid program.
+/// Returns the real user of a process.
 pub fn owner(pid: i32) -> Option<u32> {
-    let status = std::fs::read(format!("/proc/{pid}/status")).ok()?;
-    let status = String::from_utf8_lossy(&status);
-    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
-    ids.split_whitespace().next()?.parse().ok()
+    Some(Credentials::read(format!("/proc/{pid}/status"))?.user)
 }
 
 /// Returns whether a process belongs to root or to the caller.

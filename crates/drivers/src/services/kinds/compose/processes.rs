@@ -5,6 +5,7 @@ use super::engine::SOCKET;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use systole_io::files;
+use systole_io::process::credentials::Credentials;
 use systole_supervisor::containers::UserCommand;
 use tokio::task::spawn_blocking;
 
@@ -90,7 +91,8 @@ impl EngineClient {
             _ => return None,
         };
         let socket_group = std::fs::metadata(SOCKET).ok().map(|socket| socket.gid());
-        read(process, "status").filter(|status| may_use_engine(status, socket_group))?;
+        Credentials::read(process.join("status"))
+            .filter(|owner| may_use_engine(owner, socket_group))?;
         Some(EngineClient {
             is_compose,
             directory: process.join("cwd").read_link().ok()?,
@@ -123,35 +125,24 @@ impl EngineClient {
     }
 }
 
-/// Returns whether the user in a process's `status` file may use the engine's socket. Anybody else
-/// could name a process like Compose, and so delay every repair.
-fn may_use_engine(status: &str, socket_group: Option<u32>) -> bool {
-    let ids = |field| {
-        let line = status.lines().find_map(|line| line.strip_prefix(field));
-        let words = line.unwrap_or_default().split_whitespace();
-        words.filter_map(|id| id.parse::<u32>().ok())
-    };
-    // The first ID of a line is the real one, which a set-user-ID program does not change.
-    if ids("Uid:").next() == Some(0) {
-        return true;
-    }
-    let mut groups = ids("Gid:").take(1).chain(ids("Groups:"));
-    groups.any(|group| Some(group) == socket_group)
+/// Returns whether a process's user may use the engine's socket. Anybody else could name a process
+/// like Compose, and so delay every repair.
+fn may_use_engine(owner: &Credentials, socket_group: Option<u32>) -> bool {
+    owner.user == 0 || socket_group.is_some_and(|group| owner.groups.contains(&group))
 }
 
 #[cfg(test)]
 #[test]
 fn only_users_of_the_engine_can_run_compose() {
     const DOCKER: Option<u32> = Some(998);
-    let status = |user: &str, group: &str, others: &str| {
-        format!("Name:\tdocker-compose\nUid:\t{user}\nGid:\t{group}\nGroups:\t{others}\n")
+    let owner = |user, groups: &[u32]| Credentials {
+        user,
+        groups: groups.to_vec(),
     };
 
-    assert!(may_use_engine(&status("0 0 0 0", "0 0 0 0", ""), None));
-    assert!(may_use_engine(&status("1000", "1000", "27 998"), DOCKER));
-    assert!(!may_use_engine(&status("33", "33", "33"), DOCKER));
-    assert!(!may_use_engine(&status("33 0 0 0", "33 998", ""), DOCKER));
-    assert!(!may_use_engine("", DOCKER));
+    assert!(may_use_engine(&owner(0, &[0]), None));
+    assert!(may_use_engine(&owner(1000, &[1000, 27, 998]), DOCKER));
+    assert!(!may_use_engine(&owner(33, &[33]), DOCKER));
 }
 
 #[cfg(test)]
