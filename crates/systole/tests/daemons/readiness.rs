@@ -41,12 +41,23 @@ fn wait_until_counted(pair: &TestPair, port: u16, addresses: usize) {
     });
 }
 
-/// Waits until `status` is degraded with these words, and returns it.
 #[track_caller]
 fn degraded(pair: &TestPair, member: &TestNode, words: &str) -> String {
+    wait_for_status(pair, member, 1, words)
+}
+
+fn both_down(pair: &TestPair, words: &str) {
+    for member in pair.both() {
+        wait_for_status(pair, member, 2, words);
+    }
+}
+
+/// Waits until `status` has this exit status and these words, and returns it.
+#[track_caller]
+fn wait_for_status(pair: &TestPair, member: &TestNode, code: i32, words: &str) -> String {
     let shown = pair.until(&format!("{} to show {words:?}", member.name()), |_| {
         let status = member.systole(&["status"]);
-        Ok((status.code() == Some(1) && status.out.contains(words)).then_some(status.out))
+        Ok((status.code() == Some(code) && status.out.contains(words)).then_some(status.out))
     });
     shown.unwrap_or_else(|error| panic!("{}\n{error:#}", member.systole(&["status"]).out))
 }
@@ -211,7 +222,7 @@ fn a_service_network_without_heartbeats_is_probed_and_the_node_at_fault_is_named
 }
 
 #[test]
-fn a_vpn_route_that_takes_the_answers_is_found_except_in_maintenance() {
+fn a_vpn_route_that_takes_the_answers_is_found_and_maintenance_does_not_hide_it() {
     let pair = started(relaxed_pair("off", HARESOURCES));
     wait_until_counted(&pair, 80, 1);
     pair.alpha.sh("ip link add vpn0 type veth peer name vpn1 && ip link set vpn0 arp off up && ip link set vpn1 up");
@@ -222,7 +233,12 @@ fn a_vpn_route_that_takes_the_answers_is_found_except_in_maintenance() {
     wait_until_at_rest(&pair);
     pair.alpha.sh("systole maintenance on");
     let shows = |member: &TestNode| member.systole(&["status"]).out.contains(words);
-    pair.wait("the probe to pause", |pair| {
+    for member in pair.both() {
+        assert!(degraded(&pair, member, "maintenance until").contains(words));
+    }
+
+    pair.alpha.sh("ip rule delete priority 5270");
+    pair.wait("the probe to pass", |pair| {
         Ok(!pair.both().into_iter().any(shows))
     });
 }

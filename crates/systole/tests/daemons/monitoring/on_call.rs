@@ -51,7 +51,13 @@ fn power_failure_gives_one_notification_and_a_merged_history() {
     pair.wait("the notice that it is back", |pair| {
         Ok(notifications(&pair.beta).len() == before + 2)
     });
-    let reported = pair.alpha.systole(&["history"]).out;
+    let short = pair.alpha.systole(&["history"]).out;
+    assert!(
+        at(&short, "runs on beta") < at(&short, "alpha  alpha is ready")
+            && !short.contains("beta   alpha is ready"),
+        "{short}"
+    );
+    let reported = pair.alpha.systole(&["history", "--all"]).out;
     println!("{reported}");
     let scenario = [
         "192.168.1.236 runs on alpha",

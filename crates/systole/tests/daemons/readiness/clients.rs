@@ -1,6 +1,8 @@
 //! Moves are verified from other machines, and services other than web servers are probed too.
 
-use super::{both_degraded, both_healthy, ethernet_pair, filter, started, wait_until_counted};
+use super::{
+    both_degraded, both_down, both_healthy, ethernet_pair, filter, started, wait_until_counted,
+};
 use crate::monitoring::notifications::{collect_notifications, notifications};
 use crate::pair::{HARESOURCES, TestNode, TestPair};
 use crate::witness::{THIRD, pair_and_third_host, wait_for_quorum_rule};
@@ -150,8 +152,8 @@ fn move_names_the_addresses_that_it_does_not_verify() {
 }
 
 #[test]
-fn port_that_closes_during_maintenance_is_only_noted() {
-    const NOTE: &str = "during maintenance (192.168.1.236:80 refuses connections)";
+fn port_that_closes_during_maintenance_is_reported() {
+    const FINDING: &str = "192.168.1.236:80 refuses connections";
     let pair = started(ethernet_pair(HARESOURCES));
     wait_until_counted(&pair, 80, 1);
     both_healthy(&pair);
@@ -162,13 +164,12 @@ fn port_that_closes_during_maintenance_is_only_noted() {
         "iifname eth0 tcp dport 80 reject with tcp reset",
     );
     for member in pair.both() {
-        wait_for_text(&pair, member, NOTE, true);
+        wait_for_text(&pair, member, FINDING, true);
     }
     pair.alpha.sh("nft delete table inet f");
     for member in pair.both() {
-        wait_for_text(&pair, member, NOTE, false);
+        wait_for_text(&pair, member, FINDING, false);
     }
-    assert!(!pair.logs().contains("refuses"), "{}", pair.logs());
 }
 
 #[test]
@@ -269,7 +270,7 @@ fn group_without_services_has_the_ports_that_were_open_at_its_address() {
     };
     pair.wait("the notification of the start", |_| Ok(!sent().is_empty()));
     pair.alpha.sh("apache2ctl stop");
-    both_degraded(&pair, "192.168.1.236:80 refuses connections");
+    both_down(&pair, "192.168.1.236:80 refuses connections");
     pair.wait("the alarm", |_| Ok(sent().contains("refuses connections")));
 
     pair.alpha.sh("apache2ctl start");
