@@ -70,6 +70,8 @@ struct LatestBeat {
     blocked: BTreeSet<GroupId>,
     /// The heartbeat that arrived last, to recognise its duplicates from other links.
     beat: Option<Arc<Beat>>,
+    /// The heartbeat with the highest number, which a replay does not replace.
+    highest: Option<Arc<Beat>>,
 }
 
 /// Observes a whole simulation, and records the first violated invariant.

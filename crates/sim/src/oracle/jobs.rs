@@ -139,10 +139,12 @@ impl SimWorld {
                     .last_heard(index, other)
                     .is_some_and(|at| at >= window_start && Some(at) > dead);
                 let present = received && self.oracle.trusts_incarnation(index, other);
-                // The node goes by the peer's last heartbeat, even if that is outdated.
-                let newest = self.oracle.latest[index][other]
+                // The node goes by the peer's last heartbeat, even if that is outdated, unless it has rejected that as a replay.
+                let latest = &self.oracle.latest[index][other];
+                let newest = latest
                     .beat
                     .iter()
+                    .chain(&latest.highest)
                     .flat_map(|beat| &beat.claims);
                 let claims_unfit = newest
                     .filter(|claim| claim.group == id)

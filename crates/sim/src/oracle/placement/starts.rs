@@ -24,6 +24,7 @@ impl InvariantOracle {
                 .iter()
                 .filter(|claim| claim.state == ClaimState::Blocked);
             latest.number = number;
+            latest.highest = Some(beat.clone());
             latest.blocked = blocked.map(|claim| claim.group).collect();
         }
     }
@@ -56,6 +57,7 @@ impl InvariantOracle {
             number: (generation, number),
             blocked,
             beat: None,
+            highest: None,
         };
     }
 
