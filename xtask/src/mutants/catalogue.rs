@@ -15,7 +15,7 @@
 //! replaces it. The text of `at` must occur exactly once in the file. White space and commas are
 //! ignored, so that formatting does not matter.
 //!
-//! `judge: tests WORD`, `scenario WORD`, `seed NUMBER`, `data SEEDS`, `ready SEEDS` or `changes SEEDS`
+//! `judge: tests WORD`, `scenario WORD`, `seed NUMBER`, `data SEEDS`, `ready SEEDS`, `observer SEEDS` or `changes SEEDS`
 //! names a check that is known to detect the mutant, and runs first. A mutant that violates no
 //! simulator invariant needs `tests` or `scenario`.
 

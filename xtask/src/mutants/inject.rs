@@ -9,8 +9,15 @@ use std::path::Path;
 
 /// The variable that lists the numbers of the enabled mutants, separated by commas.
 pub const VARIABLE: &str = "SYSTOLE_MUTANTS";
-/// The parts of the workspace to copy. Cargo requires every member to exist.
-const COPIED: [&str; 5] = ["crates", "scenarios", "xtask", "Cargo.toml", "Cargo.lock"];
+/// The parts of the workspace to copy. Cargo requires every member to exist, and unit tests read the manual.
+const COPIED: [&str; 6] = [
+    "crates",
+    "docs",
+    "scenarios",
+    "xtask",
+    "Cargo.toml",
+    "Cargo.lock",
+];
 /// The crates that may contain mutants, by their directory in `crates`.
 pub const MUTATED_CRATES: [&str; 7] = [
     "types",
