@@ -27,6 +27,7 @@ mod overrides;
 mod overtaken;
 mod quorum;
 mod reload;
+mod replies;
 mod services;
 mod warm;
 mod world;
