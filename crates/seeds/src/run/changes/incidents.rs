@@ -49,7 +49,7 @@ impl Operator<'_> {
         let fault = LastingFault::DiskHangs { node };
         self.act(&SimAction::Fault { fault, ms: None });
         if self.random.chance(500) {
-            // The next hands process measures the hang anew, but must remember the failure.
+            // The next hands process measures the hang again, but must remember the failure.
             let delay = self.random.below(HUNG_DISK_NS);
             self.wait(delay)?;
             self.act(&SimAction::KillHands { node });
