@@ -14,6 +14,7 @@ use interruptions::Protection;
 use std::collections::{BTreeMap, BTreeSet};
 use systole_config::Resource;
 use systole_supervisor::groups::Action;
+use systole_types::grant::WriteGrant;
 use systole_types::{Beat, ClaimState, GroupId};
 
 /// The time in which a standby stops and starts its warm services, for an edit and for its rollback.
@@ -98,6 +99,9 @@ impl SimWorld {
                 due.deadline = (self.now + SECOND).clamp(due.deadline, due.latest);
             }
             if self.now > due.deadline {
+                if self.is_grant_holder_dead(group) {
+                    continue;
+                }
                 let late = (self.now - due.deadline) / MS;
                 let what = format!("the failover of group {group} is {late} ms late");
                 self.oracle.violate(Invariant::L1, self.now, what);
@@ -105,6 +109,22 @@ impl SimWorld {
             self.quiet = false;
             self.oracle.changes.failovers.push(due);
         }
+    }
+
+    /// Returns whether the write grant is with a dead node, as early in a switchover. The survivor
+    /// cannot know that nothing was committed there (promise.md: a standby with stale data).
+    fn is_grant_holder_dead(&self, group: usize) -> bool {
+        let Some(replica) = self.plan.groups()[group].replica else {
+            return false;
+        };
+        for survivor in self.nodes.iter().filter(|node| node.core.is_some()) {
+            if let Some(record) = survivor.disk.grants.get(&replica.id)
+                && let WriteGrant::Of(holder) = record.term.grant
+            {
+                return self.nodes[usize::from(holder.0)].core.is_none();
+            }
+        }
+        false
     }
 
     fn check_new_groups(&mut self) {
