@@ -61,7 +61,13 @@ fn switchover_checks_its_target_afresh_and_verifies_it() {
     pair.wait_until_serving("alpha");
     pair.beta.start();
     both_healthy(&pair);
-    assert!(!shows(&pair.alpha, "Not verified:") && !shows(&pair.beta, "the start of"));
+    let [active, standby] = pair.both().map(|member| member.systole(&["status"]).out);
+    assert!(!active.contains("until a drill"), "{active}");
+    assert!(!standby.contains("the start of"), "{standby}");
+    // The new daemon has yet to compare its files with those of the active node.
+    pair.wait("everything to be verified", |pair| {
+        Ok(!shows(&pair.alpha, "Not verified:"))
+    });
 }
 
 #[test]
