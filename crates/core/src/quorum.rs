@@ -72,7 +72,8 @@ pub(crate) struct QuorumState {
     withdrawal_promised_at: Option<Moment>,
     /// When the hands (worker) process died while pinging the peers to detect a partition, which
     /// they rely on. Its successor cannot detect one that has already begun, so this node must
-    /// assume that it may be cut off. Also set by a host probe that ends unanswered.
+    /// assume that it may be cut off. Also set by a host probe that ends unanswered, and by a
+    /// lost serial signal that raises no other suspicion.
     #[serde(default)]
     probes_lost: Option<Moment>,
     /// Groups whose service addresses are withdrawn until a voter replies. Their services keep

@@ -135,6 +135,9 @@ impl Cluster {
                 (suspected_since(self, index, rounds), rounds.span)
             };
             let since = since.filter(|at| self.clock.due(*at));
+            if since.is_none() && keeps_running_round(self, index) {
+                continue;
+            }
             let Some(group) = self.groups.get_mut(index) else {
                 continue;
             };
@@ -277,6 +280,20 @@ fn suspected_since(cluster: &Cluster, index: usize, rounds: ProbeSchedule) -> Op
     peer::failover_sources(cluster)
         .filter_map(|peer| suspects(cluster, peer, group, rounds))
         .min()
+}
+
+/// Returns whether a round stays valid although this node has ceased to want the group. Two survivors may
+/// change their choice as they learn of each other, and a discarded round would delay the failover.
+fn keeps_running_round(cluster: &Cluster, index: usize) -> bool {
+    let group = &cluster.groups[index];
+    let is_dead = |peer: &Peer| matches!(peer.presence, PeerPresence::Dead(_));
+    let holds_group = |peer: &Peer| peer.holds(group.settings.id);
+    group.arp.round_started.is_some()
+        && !cluster.settings.is_pair()
+        && cluster.settings.rules.include(Rules::LateEvidence)
+        && cluster.peers.values().any(is_dead)
+        && !cluster.peers.values().any(holds_group)
+        && may_probe(cluster, index)
 }
 
 /// Returns whether this node could start the group, and so may send ARP probes for it.

@@ -2,7 +2,7 @@
 //! cables.
 
 use super::links::Connectivity;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, borrow_context};
 use crate::peer::{HostCheckState, LinkCarrierLoss};
 use std::time::Duration;
 use systole_types::api::input::AddressPlacement;
@@ -87,7 +87,10 @@ impl Cluster {
         local_link.proven |= power == PowerSignal::Lost;
         match local_link.power.replace(power) {
             before if before == Some(power) => {}
-            _ if power == PowerSignal::Lost => self.suspect_power_failure(link),
+            _ if power == PowerSignal::Lost => {
+                self.suspect_power_failure(link);
+                self.quorum.on_signal_lost(borrow_context!(self));
+            }
             // The cable was plugged in again, or the peer was powered on.
             Some(PowerSignal::Lost) => self.network.reconnect(self.clock.now, self.deadtime()),
             _ => {}

@@ -235,6 +235,18 @@ impl QuorumState {
         self.probes_lost = self.probes_lost.max(Some(first_sign.min(missed_at)));
     }
 
+    /// Asks for a vote after a lost serial signal that does not make this node suspect its peer, as on a
+    /// flapping cable. The peer may judge the cable differently, and relies on this node to react.
+    pub(crate) fn on_signal_lost(&mut self, cx: RuleContext<'_>) {
+        if !cx.settings.rules.include(Rules::LateEvidence) || !self.asks_when_cut_off(cx) {
+            return;
+        }
+        let is_unsuspected = |peer: &Peer| peer.is_alive() && peer.first_sign(cx, self).is_none();
+        if cx.peers.values().any(is_unsuspected) {
+            self.probes_lost = Some(cx.clock.now);
+        }
+    }
+
     /// Records an operator's assertion that both other voters are down. It applies once this node
     /// has lost them too, and until one responds.
     pub(crate) fn override_quorum(&mut self, cx: RuleContext<'_>) {
