@@ -21,9 +21,12 @@ use systole_types::GroupId;
 /// A start or stop is reported only once it has taken this long.
 const LONG_MS: u64 = 10_000;
 /// The kinds that are saved besides those of [`crate::checks`].
-const SAVED_KINDS: [FindingKind; 3] = [
+const SAVED_KINDS: [FindingKind; 6] = [
     FindingKind::Clock,
+    FindingKind::Forwarding,
+    FindingKind::Notifications,
     FindingKind::PublicProbe,
+    FindingKind::SecondaryDns,
     FindingKind::ServiceProbe,
 ];
 

@@ -80,9 +80,15 @@ impl Observer {
 
         let remark = problems.is_empty();
         let text = problems.into_iter().chain(remarks).next();
+        let has_passed = route.names.values().all(|it| it.readers.are_current());
+        let about = FindingKind::SecondaryDns.of(&subject);
+        if text.is_none() && !has_passed && self.findings.inherited.contains(&about) {
+            return;
+        }
+
         let finding = text.map(|text| Finding {
             remark,
-            ..Finding::new(FindingKind::SecondaryDns.of(&subject), text)
+            ..Finding::new(about, text)
         });
         self.set_route_finding(group, FindingKind::SecondaryDns, finding);
     }

@@ -26,6 +26,7 @@ pub struct NameReaders {
     servers: BTreeMap<String, ReaderEvidence>,
     resolver: ReaderEvidence,
     is_resolver_authoritative: bool,
+    was_read: bool,
 }
 
 impl NameReaders {
@@ -38,6 +39,7 @@ impl NameReaders {
         answers: BTreeMap<String, Option<ReaderAnswer>>,
         grace: Duration,
     ) -> bool {
+        self.was_read = true;
         self.servers.retain(|host, _| answers.contains_key(host));
         for (host, answer) in answers {
             self.servers
@@ -61,6 +63,12 @@ impl NameReaders {
         }
         self.resolver
             .record(now, value, resolved.map(|(answer, _)| answer), grace);
+    }
+
+    /// Returns whether the zone's servers have been asked, and no reader lacks the last write.
+    pub(crate) fn are_current(&self) -> bool {
+        let mut all = self.servers.values().chain([&self.resolver]);
+        self.was_read && !all.any(ReaderEvidence::is_behind)
     }
 
     /// Returns the fault that matters most.

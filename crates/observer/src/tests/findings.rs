@@ -2,9 +2,13 @@
 
 use super::pair::{ALPHA, BETA, Pair};
 use super::{group_id, name};
+use crate::route::publication::{NameProof, ZoneFacts};
 use crate::schedule::CheckWork;
 use crate::state::findings::{CheckedPart, FindingSource};
-use systole_protocol::{FindingDetail, ServiceFinding, ServiceState};
+use std::time::Duration;
+use systole_protocol::{Finding, FindingDetail, FindingKind, ServiceFinding, ServiceState};
+use systole_supervisor::route::publication::ReaderAnswer;
+use systole_types::Moment;
 
 #[test]
 fn relisting_a_slow_start_does_not_reset_its_age() {
@@ -54,4 +58,61 @@ fn split_brain_outlives_a_restart_and_its_repeated_report_undoes_no_cleanup() {
     assert!(pair.nodes[BETA].forget_split_brains(None));
     pair.nodes[BETA].receive_split_brain(group_id(), name("alpha"), 1000);
     assert!(!pair.has_findings()[BETA]);
+}
+
+#[test]
+fn failed_delivery_or_forwarding_outlives_a_restart_until_it_passes() {
+    for kind in [FindingKind::Notifications, FindingKind::Forwarding] {
+        let mut pair = Pair::serving();
+        pair.other_subjects.push(kind.of("www"));
+        pair.nodes[ALPHA].open_finding(Finding::new(kind.of("www"), "refused"));
+        pair.restart_daemon(ALPHA);
+        assert!(pair.has_findings()[ALPHA], "{kind:?}");
+
+        pair.nodes[ALPHA].set_finding(kind.of("www"), None);
+        pair.restart_daemon(ALPHA);
+        assert!(!pair.has_findings()[ALPHA], "{kind:?}");
+    }
+}
+
+#[test]
+fn stale_name_server_outlives_a_restart_until_it_shows_the_last_write() {
+    const LAST_WRITE: u64 = 7;
+    let about = FindingKind::SecondaryDns.of("www");
+    let now = Moment::default();
+    let mut pair = Pair::serving();
+    pair.route_subject = Some("www");
+    pair.other_subjects.push(about.clone());
+    pair.nodes[ALPHA].open_finding(Finding::new(about, "stale"));
+    pair.restart_daemon(ALPHA);
+
+    for (counter, is_reported) in [
+        (None, true),
+        (Some(LAST_WRITE - 1), true),
+        (Some(LAST_WRITE), false),
+    ] {
+        let observer = &mut pair.nodes[ALPHA];
+        let mut proof = NameProof::new(now, false);
+        if counter.is_some() {
+            let answer = ReaderAnswer {
+                counter,
+                cached_for: Duration::ZERO,
+            };
+            let answers = [("ns2".to_owned(), Some(answer))].into();
+            proof
+                .readers
+                .record_servers(now, LAST_WRITE, answers, Duration::from_secs(60));
+        }
+        observer.route(group_id()).names.insert("www".into(), proof);
+
+        let zone = ZoneFacts {
+            now,
+            is_active: true,
+            is_api: false,
+            dependency: None,
+            old_answers_left: None,
+        };
+        observer.judge_publication(group_id(), zone);
+        assert_eq!(pair.has_findings()[ALPHA], is_reported, "{counter:?}");
+    }
 }

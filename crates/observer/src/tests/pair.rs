@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_config::ServiceOptions;
 use systole_protocol::incident::DAY_MS;
-use systole_protocol::{FindingKind, ProbeMessage, samples};
+use systole_protocol::{FindingKey, FindingKind, ProbeMessage, samples};
 use systole_types::readiness::service::{ROUND, ServiceResponse, ServiceResults, ServiceTarget};
 use systole_types::{ClusterStatus, Moment};
 
@@ -37,6 +37,9 @@ pub struct Pair {
     pub outages: Vec<Outage>,
     /// The connections that the standby has made.
     pub connections: u32,
+    pub route_subject: Option<&'static str>,
+    /// The findings that the drivers can report, besides those of the services.
+    pub other_subjects: Vec<FindingKey>,
     services: Vec<&'static str>,
     now: Moment,
     started: Moment,
@@ -85,6 +88,8 @@ impl Pair {
             day: 0,
             outages: Vec::new(),
             connections: 0,
+            route_subject: None,
+            other_subjects: Vec::new(),
             services: Vec::new(),
             now: Moment::default(),
             started: Moment::default(),
@@ -120,12 +125,18 @@ impl Pair {
             service_count: self.services.len(),
             watches_queues: true,
             is_edited: true,
+            route_subject: self.route_subject.map(str::to_owned),
             ..GroupTraits::default()
         };
         self.nodes[node].configure(&[group(&self.services)], &ServiceOptions::default(), |_| {
             traits.clone()
         });
-        self.nodes[node].set_subjects(subjects.into_iter().collect());
+        self.nodes[node].set_subjects(
+            subjects
+                .into_iter()
+                .chain(self.other_subjects.clone())
+                .collect(),
+        );
     }
 
     pub fn restart_daemon(&mut self, node: usize) {
