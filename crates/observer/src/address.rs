@@ -6,6 +6,7 @@ mod problem;
 mod route;
 #[cfg(test)]
 mod tests;
+mod unheard;
 mod witness;
 
 pub use outage::Outage;
@@ -25,6 +26,7 @@ use systole_types::readiness::service::{
 };
 use systole_types::readiness::{SafeguardCheck, SafeguardHealth};
 use systole_types::{GroupId, Moment, NodeName};
+use unheard::UnheardProbe;
 use witness::WitnessResults;
 
 /// The result by which a standby reports that it has lost its own address in the service's subnet.
@@ -59,6 +61,9 @@ pub struct ServiceAddress {
     pub(crate) start_timeout: Duration,
     /// The group's current uninterrupted run on one node. `None` while the group moves or is down.
     pub run: Option<ServicePeriod>,
+    /// The node that served the group when its location was last known.
+    last_active: Option<NodeName>,
+    unheard: Option<UnheardProbe>,
     /// The last list of the ports to probe, which this node or a peer has made as the active node. It
     /// may arrive before this node has noticed that the group moved.
     request: Option<ListedPorts>,
@@ -131,6 +136,8 @@ impl ServiceAddress {
             has_probed: false,
             start_timeout: Duration::ZERO,
             run: None,
+            last_active: None,
+            unheard: None,
             request: None,
             witnessed: BTreeSet::new(),
             closed: BTreeSet::new(),

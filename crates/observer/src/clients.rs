@@ -9,7 +9,7 @@ use std::time::Duration;
 use systole_protocol::time::ms;
 use systole_protocol::web::Answer;
 use systole_types::readiness::service::ROUND;
-use systole_types::status::ClientService;
+use systole_types::status::{ClientService, GroupStatus};
 use systole_types::{
     ClaimState, ClusterStatus, Fitness, GroupId, Job, JobKind, Moment, NodeName, NodeState,
 };
@@ -225,6 +225,13 @@ impl Observer {
         }
     }
 
+    /// One address that answers shows that the group is served.
+    fn unheard_clients(&self, group: &GroupStatus, me: &NodeName) -> Option<ClientService> {
+        let addresses = self.addresses.values().filter(|it| it.group == group.group);
+        let evidence = addresses.filter_map(|address| address.unheard_clients(group, me));
+        evidence.max_by_key(|service| *service == ClientService::Elsewhere)
+    }
+
     /// Adds the evidence to each group whose state says otherwise.
     pub(crate) fn add_clients(&self, status: &mut ClusterStatus) {
         let own = self.own_clients();
@@ -244,6 +251,7 @@ impl Observer {
                 {
                     Some(ClientService::Changing)
                 }
+                [] if group.elsewhere.is_some() => self.unheard_clients(group, &status.node),
                 _ => None,
             };
             let is_starting = !group.starting.is_empty();

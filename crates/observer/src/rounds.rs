@@ -105,7 +105,7 @@ impl Observer {
             {
                 self.record_run(group.group, active, RunEvidence::Started);
             }
-            services.insert(group.group, service);
+            services.insert(group.group, (group, service));
         }
 
         self.follow_starts(status);
@@ -118,9 +118,10 @@ impl Observer {
             .all(|node| node.me || node.state == NodeState::Dead);
         let lifetime = self.result_lifetime();
         for address in self.addresses.values_mut() {
-            if let Some(service) = services.get(&address.group) {
+            if let Some((group, service)) = services.get(&address.group) {
                 address.is_alone = is_alone;
                 address.follow(*service, &mut self.last_run);
+                address.follow_unheard(self.now, lifetime, group, &status.node);
                 address.expire(self.now, lifetime, |prober| {
                     online_node(status, prober).is_some()
                 });
@@ -137,9 +138,8 @@ impl Observer {
     fn due(&self, selects: impl Fn(&NodeName) -> bool) -> Vec<&ServiceAddress> {
         let mut due = Vec::new();
         for address in self.addresses.values() {
-            if let Some(run) = &address.run
-                && selects(&run.active)
-                && address.due <= self.round
+            let active = address.run.as_ref().map(|run| &run.active);
+            if active.or(address.unheard_peer()).is_some_and(&selects) && address.due <= self.round
             {
                 due.push(address);
             }
@@ -153,12 +153,16 @@ impl Observer {
     pub fn take_probes<'a>(&mut self, status: &'a ClusterStatus) -> Vec<DueProbe<'a>> {
         let mut probes = Vec::new();
         for address in self.due(|active| *active != self.settings.me) {
-            if let Some(active) = self.punctual_peer(address, status) {
+            let unheard = status
+                .nodes
+                .iter()
+                .find(|node| Some(&node.name) == address.unheard_peer());
+            if let Some(active) = unheard.or(self.punctual_peer(address, status)) {
                 probes.push(DueProbe {
                     address: address.id,
                     active,
                     targets: address.targets(),
-                    finds_neighbour: address.misses() > 0,
+                    finds_neighbour: unheard.is_some() || address.misses() > 0,
                 });
             }
         }
@@ -196,6 +200,11 @@ impl Observer {
         neighbour: Option<IpAddr>,
     ) -> Option<ProbeMessage> {
         let address = self.addresses.get_mut(&key)?;
+        if address.unheard_peer().is_some() {
+            address.record_unheard(self.now, &results, neighbour);
+            return None;
+        }
+
         // A new list of ports may have arrived during the probe.
         let targets = address.targets();
         results.retain(|(target, _)| target.port().is_none() || targets.contains(target));

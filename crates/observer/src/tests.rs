@@ -10,6 +10,7 @@ mod probes;
 mod queues;
 mod random;
 mod runs;
+mod unheard;
 
 use serde_json::json;
 use systole_config::ResourceGroup;

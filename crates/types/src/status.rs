@@ -354,6 +354,10 @@ pub enum ClientService {
     Unserved,
     /// A change has reached only some nodes, so a peer may serve the group under another key.
     Changing,
+    /// No reachable node runs the group, but its ports answer.
+    Elsewhere,
+    /// This standby is cut off, and no probe has shown whether the active node still serves.
+    Unknown,
 }
 
 impl GroupStatus {

@@ -306,10 +306,13 @@ impl ProbeRounds {
     }
 }
 
+/// Returns whether a live peer is unreachable on this interface.
 fn is_link_down(peer: &NodeStatus, interface: &str) -> bool {
-    peer.links
-        .iter()
-        .any(|link| !link.up && *link.link.0 == *interface)
+    peer.state == NodeState::Active
+        && peer
+            .links
+            .iter()
+            .any(|link| !link.up && *link.link.0 == *interface)
 }
 
 #[cfg(test)]

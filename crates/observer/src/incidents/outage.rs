@@ -303,6 +303,7 @@ impl OutageWatch {
         outage.is_local |= was_here;
         outage.is_in_transition = availability != GroupAvailability::Down;
         outage.is_uncertain = is_cut_off(status)
+            || group.clients == Some(ClientService::Unknown)
             || status
                 .nodes
                 .iter()

@@ -11,7 +11,7 @@ use systole_types::node_check::{CheckFailures, NodeCheckStatus};
 use systole_types::status::ClientService;
 use systole_types::{ClusterStatus, Fitness};
 
-fn codes(pair: &Pair, node: usize, mut status: ClusterStatus) -> Vec<u8> {
+pub fn codes(pair: &Pair, node: usize, mut status: ClusterStatus) -> Vec<u8> {
     let observer = &pair.nodes[node];
     observer.complete(&mut status);
     let problems = verdict(VerdictInput::new(&status, &observer.findings(), 0)).problems;

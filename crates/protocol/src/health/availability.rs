@@ -36,8 +36,10 @@ pub enum GroupAvailability {
 pub fn availability(group: &GroupStatus, me: &NodeName) -> GroupAvailability {
     match group.clients {
         Some(ClientService::Unserved) => return GroupAvailability::Down,
-        Some(ClientService::Changing) => return GroupAvailability::Served,
-        Some(ClientService::Served { .. }) | None => {}
+        Some(ClientService::Changing | ClientService::Elsewhere) => {
+            return GroupAvailability::Served;
+        }
+        Some(ClientService::Served { .. } | ClientService::Unknown) | None => {}
     }
     if group.serving(me).next().is_some() || runs_beyond_reach(group).is_some() {
         return GroupAvailability::Served;

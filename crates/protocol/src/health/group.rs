@@ -527,6 +527,23 @@ impl ReportedGroup<'_> {
         };
         match &group.elsewhere {
             None => down!("{name} is not running on any node; {then}"),
+            Some(UnknownLocation::Unheard { nodes })
+                if group.clients == Some(ClientService::Elsewhere) =>
+            {
+                degraded!(
+                    "{name} is not running on any reachable node, but its ports answer, so it probably runs on {}. \
+                     Check the links between the nodes",
+                    joined(nodes)
+                )
+            }
+            Some(UnknownLocation::Unheard { nodes })
+                if group.clients == Some(ClientService::Unknown) =>
+            {
+                degraded!(
+                    "{name} is not running on any reachable node, and its state on {} is unknown; {then}",
+                    joined(nodes)
+                )
+            }
             Some(UnknownLocation::Unheard { .. }) if group.waits.is_some() => {
                 down!("{name} is not running on any reachable node; {then}")
             }

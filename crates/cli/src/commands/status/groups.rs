@@ -173,7 +173,13 @@ fn cells(group: &GroupStatus, status: &ClusterStatus, unready: bool) -> [TableCe
         ([], _) if let Some((node, _)) = runs_beyond_reach(group) => {
             plain(&format!("on {node}, unreachable"), YELLOW)
         }
-        ([], _) if matches!(group.elsewhere, Some(UnknownLocation::Answers { .. })) => {
+        ([], _) if group.clients == Some(ClientService::Unknown) => {
+            plain("on no reachable node", YELLOW)
+        }
+        ([], _)
+            if group.clients == Some(ClientService::Elsewhere)
+                || matches!(group.elsewhere, Some(UnknownLocation::Answers { .. })) =>
+        {
             plain("on another machine", YELLOW)
         }
         ([], ClaimState::Want) => plain("not running yet", RED),

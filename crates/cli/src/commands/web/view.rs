@@ -22,6 +22,7 @@ use systole_protocol::text::{clean, several};
 use systole_protocol::time::{LocalTimestamp, span};
 use systole_sys::wait::wall_ms;
 use systole_types::readiness::{SafeguardCheck, SafeguardHealth};
+use systole_types::status::ClientService;
 use systole_types::status::{GroupStatus, LinkStatus, NodeStatus, PeerProblem, QuorumStatus};
 use systole_types::{ClusterStatus, NodeName, NodeState, QuorumRule};
 
@@ -277,7 +278,10 @@ fn with_headline(mut view: PageView, status_report: &StatusReport, now_ms: u64) 
     let down = those(&|one| availability(one, me) != GroupAvailability::Served);
     let twice = those(&|one| one.serving(me).count() > 1 || contested.contains(&&one.key));
     let unseen = those(&|one| one.serving(me).next().is_none());
-    if !down.is_empty() && is_cut_off(status) {
+    let is_unknown = down
+        .iter()
+        .all(|one| one.clients == Some(ClientService::Unknown));
+    if !down.is_empty() && (is_unknown || is_cut_off(status)) {
         PageView {
             word: "cut off",
             headline: format!("{me} is cut off"),
@@ -375,6 +379,9 @@ fn group(group: &GroupStatus, status: &ClusterStatus, now_ms: u64) -> ViewRow {
         joined(group.serving(&status.node)),
     ) {
         _ if group.stopped => (ViewSeverity::Degraded, "stopped".to_owned()),
+        _ if group.clients == Some(ClientService::Unknown) => {
+            (ViewSeverity::Degraded, "unknown".to_owned())
+        }
         (GroupAvailability::InTransition | GroupAvailability::Down, _) => {
             (ViewSeverity::Down, "down".to_owned())
         }

@@ -287,7 +287,8 @@ impl SimWorld {
         use systole_types::readiness::service::ServiceResponse::{Open, Refused, Silent};
         let is_cut_off = |node: usize| self.nodes[node].resources[group].faults.unreachable > 0;
         let is_closed = self.nodes[active].resources[group].faults.port_refuses > 0;
-        let (address, port) = if is_cut_off(active) || is_cut_off(standby) {
+        let is_off = self.nodes[active].core.is_none() && !self.serves_clients(active, group);
+        let (address, port) = if is_off || is_cut_off(active) || is_cut_off(standby) {
             (Silent, Silent)
         } else if is_closed {
             (Open, Refused)
