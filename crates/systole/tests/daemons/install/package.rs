@@ -13,6 +13,7 @@ const BUILD: &str = r#"set -eu
         strip -o "$1/usr/bin/systole" "$2"
         strip -o "$1/usr/sbin/systoled" "$7"
         cp "$3"/*.service "$1/lib/systemd/system/"
+        install -D -m 644 "$3/logind.conf" "$1/usr/lib/systemd/logind.conf.d/zz-systole.conf"
         install -D -m 755 -t "$1/usr/lib/systole/resource.d" "$3"/resource.d/*
         strip -o "$1/usr/lib/systole/systole-replica" "$6"
         [ ! -e "$2-rehearse" ] || strip -o "$1/usr/lib/systole/systole-rehearse" "$2-rehearse"
