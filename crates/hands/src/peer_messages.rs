@@ -46,6 +46,8 @@ pub enum PeerMessage {
     Served(Vec<ServedRecord>),
     /// Whether the clients of the groups on the sender are served, where their state would mislead.
     Clients(Vec<(GroupId, ClientService)>),
+    /// A group that has just failed on the sender had not answered for this many milliseconds.
+    Unanswered((GroupId, u64)),
     /// The state of the route of a group that the sender runs.
     Route(RouteReport),
     /// An incident whose end the sender reports.
@@ -119,6 +121,7 @@ impl PeerMessage {
             PeerMessage::Paused(ms) => format!("paused {ms}"),
             PeerMessage::Facts(facts) => with_json("facts", facts),
             PeerMessage::Clients(all) => with_json("clients", all),
+            PeerMessage::Unanswered(report) => with_json("unanswered", report),
             PeerMessage::Route(report) => with_json("route", report),
             PeerMessage::Served(all) => with_json("served", all),
             PeerMessage::Incident(record) => with_json("incident", record),
@@ -161,6 +164,7 @@ impl PeerMessage {
         match word {
             "facts" => from_str(rest).ok().map(PeerMessage::Facts),
             "clients" => from_str(rest).ok().map(PeerMessage::Clients),
+            "unanswered" => from_str(rest).ok().map(PeerMessage::Unanswered),
             "route" => from_str(rest).ok().map(PeerMessage::Route),
             "served" => from_str(rest).ok().map(PeerMessage::Served),
             "incident" => from_str(rest).ok().map(PeerMessage::Incident),
@@ -293,6 +297,7 @@ fn messages_round_trip_and_unknown_ones_are_ignored() {
         PeerMessage::ProfileReceived(u64::MAX),
         PeerMessage::Served(Vec::new()),
         PeerMessage::Clients(vec![(GroupId(7), ClientService::Served { for_ms: 1 })]),
+        PeerMessage::Unanswered((GroupId(7), 20_000)),
         PeerMessage::Incident(IncidentRecord {
             began_ms: 1,
             ended_ms: Some(2),

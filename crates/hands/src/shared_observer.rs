@@ -165,6 +165,7 @@ impl Drop for ObserverGuard<'_> {
                 ObserverMessage::Facts(facts) => PeerMessage::Facts(facts),
                 ObserverMessage::Served(records) => PeerMessage::Served(records),
                 ObserverMessage::Clients(groups) => PeerMessage::Clients(groups),
+                ObserverMessage::Unanswered(group, ms) => PeerMessage::Unanswered((group, ms)),
             };
             self.shared.peers.send_to(&peer, &message);
         }

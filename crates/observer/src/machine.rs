@@ -66,6 +66,8 @@ pub enum ObserverMessage {
     Facts(NodeFacts),
     Served(Vec<ServedRecord>),
     Clients(Vec<(GroupId, ClientService)>),
+    /// A group that has just failed on the sender had not answered for this many milliseconds.
+    Unanswered(GroupId, u64),
 }
 
 /// The evidence of one node.

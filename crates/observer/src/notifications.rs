@@ -1,16 +1,20 @@
 //! Connects the incident tracker with the rest of the observer's evidence.
 
-use crate::Observer;
 use crate::incidents::incident::Incident;
 use crate::incidents::outage::{ClientAnswer, server};
 use crate::incidents::tracker::{DueReports, IncidentTracker};
 use crate::incidents::{InterruptionKind, ReportedEvent, ServiceInterruption};
 use crate::saved::SavedIncidents;
+use crate::{Observer, ObserverMessage};
 use std::collections::BTreeSet;
 use systole_protocol::RunEvidence;
 use systole_protocol::health::{StatusProblem, VerdictInput, verdict};
 use systole_types::api::output::GroupChange;
+use systole_types::time::ms;
 use systole_types::{ClusterStatus, Event, GroupId};
+
+/// A request that has waited for less may only be slow.
+const SLOW_REQUEST_MS: u64 = 2000;
 
 impl Observer {
     /// Returns the incidents, for the inputs and outputs that concern nothing else.
@@ -25,6 +29,11 @@ impl Observer {
             return;
         };
         match event {
+            Event::Group {
+                group,
+                change: GroupChange::Releasing | GroupChange::Restarting | GroupChange::Failed,
+                ..
+            } => self.count_failed_requests(*group),
             Event::Group {
                 group,
                 change: GroupChange::Acquired,
@@ -43,6 +52,43 @@ impl Observer {
             group.state.was_stopped |= stop.kind == InterruptionKind::Stop;
         }
         self.incidents.record_interruption(self.wall_ms, stop);
+
+        if stop.kind == InterruptionKind::Unanswered {
+            self.share_unanswered(GroupId::of_key(&stop.key), ms(stop.length));
+        }
+    }
+
+    /// After a failover a peer reports the outage, and sees only its end.
+    fn share_unanswered(&mut self, group: GroupId, length_ms: u64) {
+        for peer in &self.facts.listeners {
+            self.messages
+                .push_back((peer.clone(), ObserverMessage::Unanswered(group, length_ms)));
+        }
+    }
+
+    /// Lets the outage of a group that stops or restarts begin with its first failed request.
+    fn count_failed_requests(&mut self, id: GroupId) {
+        let Some(group) = self.groups.get_mut(&id) else {
+            return;
+        };
+        let Some(since) = group.state.profile.unanswered_since.take() else {
+            return;
+        };
+
+        let length_ms = ms(self.now.since(since));
+        if length_ms >= SLOW_REQUEST_MS {
+            self.record_unanswered(id, length_ms);
+            self.share_unanswered(id, length_ms);
+        }
+    }
+
+    /// Records that a group had not answered for this long when it failed, here or on a peer.
+    pub fn record_unanswered(&mut self, group: GroupId, length_ms: u64) {
+        if let Some(group) = self.groups.get(&group) {
+            let began_ms = self.wall_ms.saturating_sub(length_ms);
+            self.incidents
+                .backdate_outage(&group.key, began_ms..self.wall_ms);
+        }
     }
 
     /// Updates the incidents from a completed status, and returns its problems.
@@ -79,9 +125,11 @@ impl Observer {
 
     /// Records the state of the request to such a group.
     pub fn record_answer(&mut self, group: GroupId, answer: ClientAnswer) {
-        if let Some(group) = self.groups.get(&group)
+        if let Some(group) = self.groups.get_mut(&group)
             && let Some(known) = self.answers.get_mut(&group.key)
         {
+            // The outage that is ending includes that time.
+            group.state.profile.unanswered_since = None;
             *known = answer;
         }
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_protocol::CertificateExpiry;
-use systole_protocol::web::{ClientRequest, GroupProfile, SiteId};
+use systole_protocol::web::{ClientRequest, GroupProfile, Observation, SiteId};
 use systole_types::{GroupId, NodeName};
 
 /// A profile that has not been repeated for this long no longer counts. That covers a slow stop and
@@ -23,7 +23,16 @@ impl Observer {
     pub fn record_profile(&mut self, id: GroupId, profile: &GroupProfile) {
         if let Some(evidence) = self.remember_profile(id, profile) {
             evidence.spot_checks = profile.spot_checks();
+            evidence.record_answers(profile.services.iter().flat_map(|it| &it.answers));
         }
+    }
+
+    /// Records the answers to a spot check. Returns whether they call for a new profile.
+    pub fn record_spot_check(&mut self, id: GroupId, answers: &[Observation]) -> bool {
+        if let Some(group) = self.groups.get_mut(&id) {
+            group.state.profile.record_answers(answers);
+        }
+        answers.iter().any(Observation::is_server_error)
     }
 
     /// Handles the profile with this number of a group that runs on `from`.

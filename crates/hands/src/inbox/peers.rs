@@ -23,6 +23,9 @@ impl Inbox {
             Some(PeerMessage::Notified(all)) => self.notifications.delivered_by_peer(&all),
             Some(PeerMessage::Facts(facts)) => self.readiness.receive_facts(from, facts),
             Some(PeerMessage::Clients(all)) => self.observer.lock().receive_clients(from, all),
+            Some(PeerMessage::Unanswered((group, ms))) => {
+                self.observer.lock().record_unanswered(group, ms)
+            }
             Some(PeerMessage::Route(report)) => self.readiness.routes.receive(from, report),
             Some(PeerMessage::Served(records)) => self.readiness.receive_served(records),
             Some(PeerMessage::Incident(record)) => self.notifications.recorded_by_peer(record),

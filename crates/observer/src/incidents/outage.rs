@@ -168,6 +168,14 @@ impl OutageWatch {
         self.unanswered.insert(key.to_owned(), time_ms);
     }
 
+    /// Like [`Self::record_unanswered`], for a report that may arrive after the outage was opened.
+    pub(super) fn backdate(&mut self, key: &str, time_ms: Range<u64>) {
+        match self.open.get_mut(key) {
+            Some(outage) => outage.began_ms = outage.began_ms.min(time_ms.start),
+            None => self.record_unanswered(key, time_ms),
+        }
+    }
+
     fn begin(&mut self, key: &str, now_ms: u64) -> &mut OpenOutage {
         let first_sign_ms = match self.unanswered.remove(key) {
             Some(time) if now_ms.abs_diff(time.end) < RESPONSE_MS => time.start.min(now_ms),

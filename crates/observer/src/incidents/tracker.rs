@@ -6,6 +6,7 @@ use super::repeats::RecurringFaults;
 use super::{event_causes, sender, title};
 use crate::incidents::{IncidentNames, InterruptionKind, ReportedEvent, ServiceInterruption};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use systole_protocol::health::{ProblemCause, StatusProblem, switchover};
 use systole_protocol::incident::{IncidentLog, IncidentRecord, RecordedOutage};
 use systole_protocol::text::clean;
@@ -199,6 +200,11 @@ impl IncidentTracker {
             }
         };
         self.add_symptom(now_ms, symptom);
+    }
+
+    /// Adds a time without answers to the outage that follows it.
+    pub(crate) fn backdate_outage(&mut self, key: &str, time_ms: Range<u64>) {
+        self.outages.backdate(key, time_ms);
     }
 
     /// Returns whether an outage of the group has just ended. The probe sees the same one later, and measures

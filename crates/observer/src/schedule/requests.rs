@@ -50,17 +50,15 @@ impl Observer {
 
         state.sent_to.clone_from(&self.facts.listeners);
         state.send_at = self.round + REPEAT_ROUNDS;
+
+        let evidence = &mut self.groups.get_mut(&id.group)?.state.profile;
+        if !evidence.client_requests.is_empty() {
+            evidence.unanswered_since.get_or_insert(self.now);
+        }
         if is_outdated {
             return Some(ProfileStep::Learn);
         }
-        Some(ProfileStep::SpotCheck(
-            self.groups
-                .get(&id.group)?
-                .state
-                .profile
-                .spot_checks
-                .clone(),
-        ))
+        Some(ProfileStep::SpotCheck(evidence.spot_checks.clone()))
     }
 
     /// Records the server errors in a new profile. Returns whether to confirm them at once, because clients have

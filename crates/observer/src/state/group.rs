@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_protocol::web::{ClientRequest, GroupProfile};
+use systole_protocol::web::{Answer, ClientRequest, GroupProfile, Observation};
 use systole_protocol::{CertificateExpiry, ProbeRequest};
 use systole_types::readiness::verification::ReachedTargets;
 use systole_types::switchover::MoveId;
@@ -46,6 +46,28 @@ pub(crate) struct ProfileEvidence {
     /// For each port, the request to its first site, if that worked on this node.
     pub spot_checks: Vec<ClientRequest>,
     pub certificates: Vec<CertificateExpiry>,
+    /// When this node began the first of its requests that have failed, or are still waiting.
+    pub unanswered_since: Option<Moment>,
+}
+
+impl ProfileEvidence {
+    /// Ends the time without answers, unless a request that has worked fails and no page is served.
+    pub(crate) fn record_answers<'a>(
+        &mut self,
+        answers: impl IntoIterator<Item = &'a Observation>,
+    ) {
+        let mut has_page = false;
+        let mut has_failure = false;
+        for seen in answers {
+            has_page |= matches!(seen.answer, Answer::Status(200..300));
+            let has_worked = self.client_requests.contains(&seen.request)
+                || self.spot_checks.contains(&seen.request);
+            has_failure |= has_worked && seen.failure().is_some();
+        }
+        if has_page || !has_failure {
+            self.unanswered_since = None;
+        }
+    }
 }
 
 /// What worked on the source of a move, as its target saw it.

@@ -1,15 +1,19 @@
 //! Where the verdict differs from the state of the services.
 
 use super::pair::{ALPHA, BETA, Pair};
-use super::{group_id, name};
+use super::{KEY, group_id, name};
+use crate::ObserverMessage;
 use crate::clients::StartSample;
+use crate::incidents::ReportedEvent;
+use crate::schedule::CheckWork;
 use systole_protocol::exit::{DEGRADED, DOWN};
 use systole_protocol::health::{VerdictInput, verdict};
-use systole_protocol::web::Answer;
+use systole_protocol::web::{Answer, ClientRequest, Observation, Transport};
 use systole_protocol::{Finding, FindingKind};
+use systole_types::api::output::GroupChange;
 use systole_types::node_check::{CheckFailures, NodeCheckStatus};
 use systole_types::status::ClientService;
-use systole_types::{ClusterStatus, Fitness};
+use systole_types::{ClusterStatus, Event, Fitness};
 
 pub fn codes(pair: &Pair, node: usize, mut status: ClusterStatus) -> Vec<u8> {
     let observer = &pair.nodes[node];
@@ -100,5 +104,80 @@ fn accepted_preference_degrades_nothing_but_a_failed_need_does() {
             .findings
             .set_accepted(vec![accepted.into()]);
         assert_eq!(codes(&pair, ALPHA, status).len(), lines, "{accepted}");
+    }
+}
+
+#[test]
+fn outage_after_a_failover_includes_the_time_without_answers_on_the_peer() {
+    for is_heartbeat_first in [false, true] {
+        let mut pair = Pair::serving();
+        let serving = pair.status(BETA);
+        let mut failed = serving.clone();
+        failed.groups[0].active_nodes.clear();
+        failed.groups[0].period = None;
+        pair.start_on(BETA);
+        let moved = pair.status(BETA);
+
+        let standby = &mut pair.nodes[BETA];
+        standby.set_time(standby.now, 100_000);
+        standby.observe(&serving);
+        if is_heartbeat_first {
+            standby.observe(&failed);
+        }
+        standby.record_unanswered(group_id(), 20_000);
+        standby.observe(&failed);
+        standby.set_time(standby.now, 106_000);
+        standby.observe(&moved);
+
+        let log = standby.incidents().full_log(106_000);
+        let outages = log.records.iter().filter_map(|it| it.outage.as_ref());
+        assert_eq!(Vec::from_iter(outages.map(|it| it.length_ms)), [26_000]);
+    }
+}
+
+#[test]
+fn failed_group_tells_its_peer_since_when_its_page_has_failed() {
+    let request = ClientRequest {
+        at: ([192, 0, 2, 80], 80).into(),
+        transport: Transport::default(),
+        host: None,
+    };
+    let failure = ReportedEvent::Event(Event::Group {
+        group: group_id(),
+        key: KEY.into(),
+        change: GroupChange::Restarting,
+        why: String::new(),
+        cause: None,
+    });
+
+    for (answer, is_reported) in [
+        (None, true),
+        (Some(Answer::Silent), true),
+        (Some(Answer::Status(302)), false),
+    ] {
+        let mut pair = Pair::serving();
+        let check = pair.start_check(ALPHA, &CheckWork::Requests).unwrap();
+        let active = &mut pair.nodes[ALPHA];
+        active.facts.listeners.extend([name("beta")]);
+        let group = active.groups.get_mut(&group_id()).unwrap();
+        group.state.profile.client_requests.push(request.clone());
+        active.plan_requests(check, 0).unwrap();
+        if let Some(answer) = answer {
+            let seen = Observation {
+                request: request.clone(),
+                answer,
+                certificate: None,
+            };
+            active.record_spot_check(group_id(), &[seen]);
+        }
+
+        pair.run(20);
+        let active = &mut pair.nodes[ALPHA];
+        active.record_event(0, &failure, "");
+        let report = (
+            name("beta"),
+            ObserverMessage::Unanswered(group_id(), 20_000),
+        );
+        assert_eq!(active.messages.contains(&report), is_reported, "{answer:?}");
     }
 }

@@ -124,6 +124,7 @@ impl Pair {
             inventory_subjects: subjects.clone(),
             service_count: self.services.len(),
             watches_queues: true,
+            has_profile: true,
             is_edited: true,
             route_subject: self.route_subject.map(str::to_owned),
             ..GroupTraits::default()

@@ -294,6 +294,7 @@ impl SimWorld {
                     records.into_iter().for_each(|it| peer.adopt_run(it))
                 }
                 ObserverMessage::Clients(groups) => peer.receive_clients(sender, groups),
+                ObserverMessage::Unanswered(group, ms) => peer.record_unanswered(group, ms),
             }
         }
     }

@@ -9,7 +9,6 @@ use systole_drivers::probe::profile::reload_count;
 use systole_drivers::services::web::observation::observe_all;
 use systole_observer::schedule::CheckId;
 use systole_observer::schedule::requests::ProfileStep;
-use systole_protocol::web::{ClientRequest, Observation};
 use tokio::time::sleep;
 
 const SPOT_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,7 +25,10 @@ impl Readiness {
         let is_outdated = match step {
             None => return,
             Some(ProfileStep::Learn) => true,
-            Some(ProfileStep::SpotCheck(requests)) => has_server_error(requests).await,
+            Some(ProfileStep::SpotCheck(requests)) => {
+                let answers = observe_all(requests, SPOT_CHECK_TIMEOUT).await;
+                self.observer().record_spot_check(runner.id, &answers)
+            }
         };
         if !is_outdated || self.learn_and_confirm(id, runner).await.is_some() {
             self.profiles.send(runner.id).await;
@@ -70,9 +72,4 @@ impl Readiness {
             self.observer().record_checks(Some(runner.id), results);
         }
     }
-}
-
-async fn has_server_error(requests: Vec<ClientRequest>) -> bool {
-    let answers = observe_all(requests, SPOT_CHECK_TIMEOUT).await;
-    answers.iter().any(Observation::is_server_error)
 }
