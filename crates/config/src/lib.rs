@@ -40,6 +40,7 @@ pub use authkeys::{
 pub use checks::fencing::{paths_of_fences, unknown_fence_nodes};
 pub use checks::nodes::find as find_node;
 pub use checks::quorum::WitnessedCluster;
+pub use checks::serial_speed::serial_link_renews_lease;
 pub use configuration::aliases::{group_aliases, labels, service_names};
 pub use configuration::changes::{ResourceChanges, StoppedResource, dropped_groups};
 pub use configuration::reload::{RestartCause, edited_groups};

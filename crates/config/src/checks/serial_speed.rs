@@ -27,8 +27,12 @@ pub(crate) fn keeps_up(link_config: &LinkConfig, groups: usize, timing: &Timing)
     transmit_time(*baud, groups) * 2 <= timing.deadtime()
 }
 
-/// Warns about slow serial links. If only such a link remained, the nodes would declare each other
-/// dead.
+/// Returns whether a request and its reply, each behind a queued heartbeat, can renew a quorum lease in time.
+pub fn serial_link_renews_lease(baud: u32, groups: usize, timing: &Timing) -> bool {
+    timing.renewal() + transmit_time(baud, groups) * 4 <= timing.lease()
+}
+
+/// Warns about serial links that would not keep the cluster working if they alone remained.
 pub(crate) fn check(
     source: SourceText<'_>,
     file: &HaCf,
@@ -36,14 +40,18 @@ pub(crate) fn check(
     timing: &Timing,
     found: &mut Vec<Diagnostic>,
 ) {
-    for link_config in file
-        .links
-        .iter()
-        .filter(|link_config| !keeps_up(&link_config.value, groups, timing))
-    {
+    for link_config in &file.links {
         let LinkConfig::Serial { tty, baud } = &link_config.value else {
             continue;
         };
+        let effect = if !keeps_up(&link_config.value, groups, timing) {
+            "if the other links fail, each node declares the other dead"
+        } else if file.witness.is_some() && !serial_link_renews_lease(*baud, groups, timing) {
+            "if the other links fail, the active node can lose quorum and stop its groups"
+        } else {
+            continue;
+        };
+
         let tty = tty.display();
         let deadtime = with_unit(timing.deadtime());
         let message = format!(
@@ -53,7 +61,7 @@ pub(crate) fn check(
         found.push(
             source
                 .at(Severity::Warning, "line-too-slow", &link_config.span, message)
-                .label("if the other links fail, each node declares the other dead")
+                .label(effect)
                 .note(
                     "add `baud 460800` above this line if both ports support it. Otherwise increase deadtime or \
                      add a link",

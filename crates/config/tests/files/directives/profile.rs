@@ -127,6 +127,23 @@ fn a_serial_line_that_keeps_up_with_one_group_may_not_with_hundreds() {
 }
 
 #[test]
+fn with_a_witness_a_serial_link_must_also_renew_the_lease() {
+    let is_slow = |lines: &str| {
+        let ha_cf = format!(
+            "keepalive 500ms\ndeadtime 2500ms\n{lines}\nbcast eth0\nserial /dev/ttyS0\nnode nico.test.local dracofeu\n"
+        );
+        let found = read(&with_ha_cf(&ha_cf), &nico()).diagnostics;
+        found.iter().any(|found| found.code == "line-too-slow")
+    };
+    let cases = [
+        "",
+        "#@ witness dir:/nas",
+        "#@ witness dir:/nas\nbaud 115200",
+    ];
+    assert_eq!(cases.map(is_slow), [false, true, false]);
+}
+
+#[test]
 fn deadtime_below_an_observed_gap_gets_a_warning() {
     let mut machine = nico();
     machine.longest_gaps = [("dracofeu".to_owned(), silence(14, None))].into();
