@@ -336,6 +336,8 @@ impl SimWorld {
                     self.pull(node, link, false);
                 }
             }
+            let last_beat = self.oracle.observations[node].beat.as_ref();
+            let is_leaving = last_beat.is_some_and(|beat| beat.leaving);
             for (group, resource) in self
                 .plan
                 .groups()
@@ -347,8 +349,9 @@ impl SimWorld {
                 // An agent that faked a start may fake its status too, so an operator starts that
                 // service by hand.
                 resource.holds |= std::mem::take(&mut resource.taken_away);
-                let belongs_here =
-                    resource.holds || group.warm || resource.found != GroupCondition::Stopped;
+                let belongs_here = resource.holds
+                    || group.warm && !is_leaving
+                    || resource.found != GroupCondition::Stopped;
                 if std::mem::take(&mut resource.lied) && belongs_here {
                     resource.start_by_hand();
                 }

@@ -322,7 +322,15 @@ impl SimWorld {
             return;
         }
         let needed = self.least_silence(index, other) / 100 * 99;
-        let received = self.oracle.last_received_own(index, other);
+        // A message from before this daemon's start may be a replay, and needs confirmation.
+        let is_current = self
+            .oracle
+            .last_received_sent_at(index, other)
+            .is_none_or(|at| at >= node.booted_at);
+        let received = self
+            .oracle
+            .last_received_own(index, other)
+            .filter(|_| is_current);
         let since = received
             .into_iter()
             .chain(self.oracle.claims[index].woke_own)

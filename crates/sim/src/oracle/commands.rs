@@ -126,7 +126,12 @@ impl SimWorld {
 
     /// Returns whether an operator has requested the group on node `index` although it failed to
     /// stop on `other`. Such a request confirms that no part of the group still runs on `other`.
-    pub(crate) fn is_vouched_for(&mut self, index: usize, other: usize, group: usize) -> bool {
+    pub(crate) fn apply_operator_confirmation(
+        &mut self,
+        index: usize,
+        other: usize,
+        group: usize,
+    ) -> bool {
         let id = self.plan.groups()[group].id;
         let asked = self.oracle.observations[index]
             .asked

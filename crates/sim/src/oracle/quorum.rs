@@ -8,6 +8,7 @@ use crate::network::{NetworkConditions, SimLinkKind};
 use crate::node::logic::NodeLogic;
 use crate::run::nanos;
 use crate::world::SimWorld;
+use systole_config::serial_link_renews_lease;
 use systole_types::{QuorumRule, ThirdVoter};
 
 /// The time to notice unanswered pings, and then to get a reply over the slowest serial link.
@@ -52,19 +53,23 @@ impl SimWorld {
         self.oracle.violate(Invariant::V1, self.now, what);
     }
 
-    /// Returns whether the node keeps a group under maintenance, and has not heard the node on which an
-    /// operator has ended it.
+    /// Returns whether the node keeps a group under maintenance, and has not heard a node on which that has
+    /// ended: by an operator's command, or because the node has lost its state.
     pub(super) fn has_missed_maintenance_end(&self, index: usize, group: usize) -> bool {
-        let Some((ended_on, ended_at)) = self.oracle.maintenance_ended else {
+        let id = self.plan.groups()[group].id;
+        let beat = self.oracle.observations[index].beat.as_ref();
+        let record = beat.and_then(|beat| beat.maintenance.as_ref());
+        if self.nodes[index].core.is_none() || !record.is_some_and(|record| record.covers(id)) {
             return false;
-        };
-        let core = self.nodes[index].core.as_ref();
-        let Some((kept, _)) = core.and_then(NodeLogic::maintenance_addresses) else {
-            return false;
-        };
-        ended_on != index
-            && self.oracle.last_received_sent_at(index, ended_on) < Some(ended_at)
-            && kept.contains(&self.plan.groups()[group].id)
+        }
+
+        let forgotten = self.oracle.forgot_at.iter().copied().enumerate();
+        let mut ends = forgotten
+            .filter(|(_, at)| *at > 0)
+            .chain(self.oracle.maintenance_ended);
+        ends.any(|(node, at)| {
+            node != index && self.oracle.last_received_sent_at(index, node) < Some(at)
+        })
     }
 
     pub(crate) fn acts_as_pair(&self, index: usize) -> bool {
@@ -184,12 +189,19 @@ impl SimWorld {
     }
 
     /// Returns whether the last network between two nodes has only just failed. A node must then
-    /// withdraw its addresses sooner than a serial link can carry a request and its reply.
+    /// withdraw its addresses sooner than a serial link can carry a request and its reply. A link of which
+    /// `check` warns is too slow even for the lease.
     pub(super) fn awaits_serial_reply(&mut self, index: usize, other: usize) -> bool {
         let since = self.now.saturating_sub(SERIAL_REPLY_NS);
         let mut has_just_failed = false;
+        let mut is_too_slow = false;
         for link in 0..self.links.len() {
-            if self.links[link].1 != SimLinkKind::Lan {
+            if let SimLinkKind::Serial { baud } = self.links[link].1 {
+                is_too_slow |= !serial_link_renews_lease(
+                    u32::try_from(baud).unwrap_or(u32::MAX),
+                    self.plan.groups().len(),
+                    &self.plan.timing(),
+                );
                 continue;
             }
             let mut is_working = true;
@@ -202,7 +214,7 @@ impl SimWorld {
                 return false;
             }
         }
-        has_just_failed
+        has_just_failed || is_too_slow
     }
 
     /// Returns whether the node has run from `since` until now without a stall, an impostor or a

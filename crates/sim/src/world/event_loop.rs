@@ -443,6 +443,8 @@ impl SimWorld {
         let window_start = self
             .now
             .saturating_sub(nanos(node.settings.timing.deadtime()) / 100 * 97);
+        // A new daemon cannot know of an earlier loss of carrier.
+        let window_start = window_start.max(node.booted_at);
         let shown = self
             .links
             .iter()
@@ -499,8 +501,12 @@ impl SimWorld {
             self.check_led_start(index, group);
             self.verify_needs_at_start(index, group);
         }
+        // The operator's word also covers a failed stop of which nothing is left.
+        for other in (0..self.nodes.len()).filter(|it| *it != index && !others.contains(it)) {
+            self.apply_operator_confirmation(index, other, group);
+        }
         for other in others {
-            if self.is_vouched_for(index, other, group) {
+            if self.apply_operator_confirmation(index, other, group) {
                 continue;
             }
             let since = self.silent_since(index, other);
