@@ -146,7 +146,26 @@ pub(crate) fn is_next(group: &ManagedGroup, gone: &Peer, cluster: &Cluster) -> b
     // The other survivor passes over a node on which the group has failed, and so must that node.
     let is_passed_over =
         cluster.settings.rules.include(Rules::NoHarm) && group.failures.failed.is_some();
+
+    let mut survivors = cluster.peers.values().filter(|peer| takes(&&peer.name));
+    if let Some(rival) = survivors.find(|peer| is_rival(peer, cluster))
+        && cluster.settings.rules.include(Rules::LateEvidence)
+    {
+        return !is_passed_over && !has_priority(&group.settings, cluster, rival);
+    }
+
     cluster.settings.is_pair() || !is_passed_over && best_node(group, cluster, takes) == Some(me)
+}
+
+/// Returns whether the peer has the same groups in a different configuration. Both nodes then want each of
+/// them, and priority decides.
+fn is_rival(peer: &Peer, cluster: &Cluster) -> bool {
+    let mut groups = cluster.groups.iter();
+    peer.incarnation.config_differs
+        && peer
+            .live_beat()
+            .is_some_and(|beat| beat.claims.len() == groups.len())
+        && !groups.any(|group| peer.lacks_group(group.settings.id))
 }
 
 /// Decides whether a running group stays on this node. The rules are in order of priority.

@@ -286,9 +286,31 @@ impl SafetyCheck<'_> {
             .examine(releaser)
             .ok()
             .filter(|evidence| matches!(evidence, StartEvidence::Released { .. }))?;
+        if self.may_still_have_addresses(silent) && !self.group.is_ordered_here() {
+            return None;
+        }
+
         let is_safe = quorum::misses_too(cluster.context(), releaser, silent)
             && !silent.is_blocked(self.group.settings.id);
         is_safe.then_some(evidence)
+    }
+
+    /// Returns whether a dead peer has held the group recently, or its addresses have answered ever since.
+    fn may_still_have_addresses(&self, peer: &Peer) -> bool {
+        let cluster = self.cluster;
+        let last_claim = peer.last_claim(self.group.settings.id);
+        if !cluster.settings.rules.include(Rules::LateEvidence)
+            || !last_claim.is_some_and(|claim| claim.state.is_held())
+        {
+            return false;
+        }
+
+        matches!(
+            self.arp,
+            ArpProbeProgress::Finished(ArpProbeResult::Answered { .. })
+        ) || !cluster
+            .clock
+            .due(peer.contact.silence.reaches(cluster.deadtime() * 2))
     }
 
     fn examine(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
@@ -551,6 +573,10 @@ impl SafetyCheck<'_> {
         // The peer seems to have restarted. Its new daemon is not verified yet, and may have found
         // the group running.
         if peer.has_pending_incarnation() {
+            return Err(StartBlocker::NotConfirmed { by: name() });
+        }
+        // Messages from far ahead await confirmation, as after a freeze of this machine. The claim is older.
+        if peer.candidate.is_some() && cluster.settings.rules.include(Rules::LateEvidence) {
             return Err(StartBlocker::NotConfirmed { by: name() });
         }
         // Our first message since this node was last paused or cut off. What a peer reports about

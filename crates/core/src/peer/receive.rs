@@ -3,7 +3,7 @@
 //!
 //! Decisions are made afterwards, when the cluster is reconciled.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, borrow_context};
 use crate::group::GroupState;
 use crate::node::{self, before_first};
 use crate::peer::freshness::{MessageFreshness, freshness};
@@ -117,6 +117,9 @@ impl Cluster {
             .and_then(|p| p.fast_timeout(self).ok())
             .map_or(self.deadtime(), |early| early.after);
         let proof_above = known.map_or(Sequence(0), |p| p.proof_above(&self.sender));
+        // A message that a slow link has delayed does not show that a partition has ended.
+        self.quorum
+            .keep_suspicion(borrow_context!(self), &message.from);
         let Some(peer) = self.peers.get_mut(&message.from) else {
             return;
         };

@@ -94,6 +94,18 @@ impl QuorumState {
         if fresh && let Some(newest) = announced {
             self.store.adopt_announced(newest);
         }
+
+        // A new daemon that has not read the store cannot announce the entry of its predecessor, nor rely on it.
+        let knows_no_entry = peer
+            .vote(cx.settings)
+            .is_some_and(|vote| vote.store.is_none());
+        if fresh
+            && knows_no_entry
+            && self.answered_by(cx, peer) > Some(self.store.changed_at)
+            && cx.settings.rules.include(Rules::LateEvidence)
+        {
+            self.store.excludes_us = false;
+        }
     }
 
     fn cast_vote(&mut self, cx: RuleContext<'_>) {

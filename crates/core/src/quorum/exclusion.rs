@@ -243,10 +243,13 @@ fn displaced_node<'a>(cx: RuleContext<'_>, group: &'a ManagedGroup) -> Option<&'
         None => hold.conflicting_peer.as_ref()?,
     };
 
-    let live_peer = cx.peers.get(node).filter(|peer| peer.is_alive());
-    let claim = live_peer.and_then(|peer| peer.claim(group.settings.id));
+    let peer = cx.peers.get(node);
+    let claim = peer.and_then(|peer| peer.claim(group.settings.id));
+    // Unlike a claim, a failed stop is remembered when the peer falls silent.
+    let has_failed_stop =
+        peer.is_some_and(|peer| !peer.is_alive() && peer.is_blocked(group.settings.id));
     let has_given_up = claim.is_some_and(|claim| !claim.state.runs());
-    if has_given_up && cx.settings.rules.include(Rules::LateEvidence) {
+    if (has_given_up || has_failed_stop) && cx.settings.rules.include(Rules::LateEvidence) {
         return None;
     }
     Some(node)

@@ -220,15 +220,15 @@ impl QuorumState {
     /// The third voter would otherwise think that this node is unaware of a partition, and allow a fast
     /// failover.
     pub(crate) fn keep_suspicion(&mut self, cx: RuleContext<'_>, node: &NodeName) {
-        if !cx.settings.rules.include(Rules::LateEvidence) || !self.may_withdraw(cx) {
-            return;
-        }
         let Some(peer) = cx.peers.get(node) else {
             return;
         };
         let Some(missed_at) = peer.probe_missed_at() else {
             return;
         };
+        if !cx.settings.rules.include(Rules::LateEvidence) || !self.may_withdraw(cx) {
+            return;
+        }
 
         // Only the first sign made this node ask for a vote. A later time would seem unanswered.
         let first_sign = peer.first_sign(cx, self).unwrap_or(missed_at);
