@@ -134,7 +134,7 @@ test-volume-power-cut: setup-volume ## cut the power of a node with a replicated
 test-rented: setup-test-full ## type the guide "Two rented servers" on routed nodes, and behind NAT
 	$(RUN_TESTS)
 
-test-long: ## run every check that .ci/run leaves out (hours; fewer: LONG_CHECKS="test-deb test-drbd")
+test-long: ## run every check that .ci/run leaves out, or resume that (hours; fewer: LONG_CHECKS="test-deb test-drbd")
 	scripts/test/targets.sh $(LONG_CHECKS)
 
 coverage: ## report which lines no test runs, in target/coverage (quicker: COVERAGE_TESTS=test)
