@@ -2,10 +2,12 @@
 //!
 //! The template is the page itself, with a placeholder for each value. `{core/peer/fencing FENCE_DELAY}`
 //! names a constant in the module `peer/fencing` of the crate `core`. A constant that is no
-//! `Duration` may have a unit as a third word: `bytes`, `ms` or `s`.
+//! `Duration` may have a unit as a third word: `bytes`, `ms` or `s`. Other pages quote those values.
 
+pub mod quotation;
 mod value;
 
+use crate::tidy::SourceTree;
 use anyhow::{Context, Result, bail};
 use std::path::Path;
 use std::process::ExitCode;
@@ -15,16 +17,28 @@ pub const PAGE: &str = "docs/limits.md";
 /// The path of its template.
 pub const TEMPLATE: &str = "xtask/limits-template";
 
-/// Rewrites the page.
+/// Rewrites the page, and the values that other pages quote from it.
 ///
 /// # Errors
-/// A file cannot be read or written, or a placeholder names no constant.
+/// A file cannot be read or written, a placeholder names no constant, or a quotation no row.
 pub fn main(root: &Path) -> Result<ExitCode> {
     let read = |path: &str| {
         std::fs::read_to_string(root.join(path)).with_context(|| format!("cannot read {path}"))
     };
     let page = render(&read(TEMPLATE)?, read)?;
-    std::fs::write(root.join(PAGE), page).with_context(|| format!("cannot write {PAGE}"))?;
+    std::fs::write(root.join(PAGE), &page).with_context(|| format!("cannot write {PAGE}"))?;
+
+    for file in SourceTree::read(root)?.files {
+        let path = file.path;
+        if !quotation::is_manual_page(&path) {
+            continue;
+        }
+        let text = quotation::update(&file.text, &page).with_context(|| path.clone())?;
+        if text != file.text {
+            std::fs::write(root.join(&path), text)
+                .with_context(|| format!("cannot write {path}"))?;
+        }
+    }
     Ok(ExitCode::SUCCESS)
 }
 

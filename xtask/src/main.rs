@@ -18,7 +18,7 @@ const USAGE: &str = "usage: cargo xtask tidy       check the project rules that 
        cargo xtask mutants    inject bugs into the core, and report which test detects each
        cargo xtask same       replay recordings from another commit, and compare the core's decisions
        cargo xtask earlier    build an executable from another commit
-       cargo xtask limits     generate docs/limits.md from the constants in the code
+       cargo xtask limits     generate docs/limits.md, and the values that other pages quote, from the constants in the code
        cargo xtask manual     generate docs/reference.md, man pages and shell completions";
 
 fn main() -> Result<ExitCode> {

@@ -12,7 +12,7 @@ mod testing;
 use anyhow::Result;
 use std::path::Path;
 use std::process::ExitCode;
-use tree::SourceTree;
+pub use tree::SourceTree;
 
 /// Applies every rule to the files under `root`, and prints one line per violation.
 ///

@@ -12,6 +12,7 @@ use std::path::Path;
 use systole_types::NodeName;
 
 const SCRIPT: &str = "volume";
+const NAME_MAX: usize = 32;
 /// Adding lists up takes cubic time, and a manifest could not hold many more directories.
 const DIRECTORIES_MAX: usize = 200;
 
@@ -198,7 +199,7 @@ fn check_settings(volume: &Resource, nodes: &[NodeName]) -> Result<(), VolumeFau
     }
     let is_plain = |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '-');
     match &volume.arguments[..] {
-        [name] if (1..=32).contains(&name.len()) && name.chars().all(is_plain) => {}
+        [name] if (1..=NAME_MAX).contains(&name.len()) && name.chars().all(is_plain) => {}
         _ => return Err(VolumeFault::Name),
     }
 

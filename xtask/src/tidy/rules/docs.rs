@@ -50,11 +50,11 @@ fn finding(file: &TextFile, index: usize, what: String, fix: &str) -> TidyViolat
     }
 }
 
-/// The targets of `[text](target)`.
+/// The targets of `[text](target)` and `[text](target "title")`.
 fn links(line: &str) -> Vec<&str> {
     line.split("](")
         .skip(1)
-        .filter_map(|rest| rest.split(')').next())
+        .filter_map(|rest| rest.split([')', ' ']).next())
         .collect()
 }
 
