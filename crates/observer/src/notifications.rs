@@ -9,6 +9,7 @@ use crate::{Observer, ObserverMessage};
 use std::collections::BTreeSet;
 use systole_protocol::RunEvidence;
 use systole_protocol::health::{StatusProblem, VerdictInput, verdict};
+use systole_types::api::cause::{GroupCause, StopCause};
 use systole_types::api::output::GroupChange;
 use systole_types::time::ms;
 use systole_types::{ClusterStatus, Event, GroupId};
@@ -32,8 +33,9 @@ impl Observer {
             Event::Group {
                 group,
                 change: GroupChange::Releasing | GroupChange::Restarting | GroupChange::Failed,
+                cause,
                 ..
-            } => self.count_failed_requests(*group),
+            } if !is_voluntary(cause.as_ref()) => self.count_failed_requests(*group),
             Event::Group {
                 group,
                 change: GroupChange::Acquired,
@@ -66,7 +68,7 @@ impl Observer {
         }
     }
 
-    /// Lets the outage of a group that stops or restarts begin with its first failed request.
+    /// Lets the outage of a group that has failed begin with its first failed request.
     fn count_failed_requests(&mut self, id: GroupId) {
         let Some(group) = self.groups.get_mut(&id) else {
             return;
@@ -160,6 +162,18 @@ impl Observer {
             log: self.incidents.log.clone(),
             open,
         });
+    }
+}
+
+/// Returns whether a group stops although nothing has failed. A request that is waiting then is only a slow page.
+fn is_voluntary(cause: Option<&GroupCause>) -> bool {
+    use StopCause::{Drained, Failback, Operator, Shutdown, Stopped};
+    match cause {
+        Some(GroupCause::Stop { cause, .. }) => {
+            matches!(cause, Drained | Failback | Operator | Shutdown | Stopped)
+        }
+        Some(GroupCause::Restart) => true,
+        Some(GroupCause::Start(_) | GroupCause::Repair) | None => false,
     }
 }
 

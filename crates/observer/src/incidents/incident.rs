@@ -391,7 +391,7 @@ impl Incident {
             return;
         };
         // In a crash loop, the group's downtime reaches back over its short runs.
-        let until_ms = outage.began_ms.saturating_add(outage.length_ms);
+        let until_ms = outage.ended_ms();
         earlier.length_ms = earlier
             .length_ms
             .saturating_add(outage.length_ms)

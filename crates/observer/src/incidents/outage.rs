@@ -16,6 +16,8 @@ use systole_types::{ClaimState, ClusterStatus, Event, Fitness, NodeName, NodeSta
 const RESPONSE_MS: u64 = 5_000;
 /// The first request of a restart follows its event within this time, and the second one does not.
 const FIRST_REQUEST_MS: u64 = 200;
+/// The active node learns within this time that a port answers the probe again.
+const PROBE_DELAY_MS: u64 = 3_000;
 
 /// The state of the client's request to a group that has just started on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +69,22 @@ pub struct PastOutage {
     /// How much longer the outage lasted, at most, for clients with an old DNS answer.
     #[serde(default)]
     pub ttl_ms: u64,
+}
+
+impl PastOutage {
+    pub(super) fn ended_ms(&self) -> u64 {
+        self.began_ms.saturating_add(self.length_ms)
+    }
+
+    /// Ends the outage with the first passed probe, if the ports stayed closed after the services had started.
+    /// A client's request is more exact than the probe.
+    pub(super) fn extend_to_probe(&mut self, passed_ms: u64) {
+        let later_ms = passed_ms.saturating_sub(self.ended_ms());
+        if !self.is_measured && later_ms > PROBE_DELAY_MS {
+            self.length_ms = self.length_ms.saturating_add(later_ms);
+            self.is_measured = true;
+        }
+    }
 }
 
 /// The open interruptions, and the node that last served each group, by the group's key.
@@ -164,7 +182,13 @@ impl OutageWatch {
     }
 
     /// Notes a time without answers, which counts if the group is then stopped or restarted.
-    pub fn record_unanswered(&mut self, key: &str, time_ms: Range<u64>) {
+    pub fn record_unanswered(&mut self, key: &str, mut time_ms: Range<u64>) {
+        // Checks and requests each report the same failure, from their own first sign of it.
+        if let Some(known) = self.unanswered.get(key)
+            && known.end >= time_ms.start
+        {
+            time_ms.start = time_ms.start.min(known.start);
+        }
         self.unanswered.insert(key.to_owned(), time_ms);
     }
 

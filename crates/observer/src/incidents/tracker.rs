@@ -1,7 +1,7 @@
 //! Assigns problems and outages to incidents, and ends the incidents.
 
 use super::incident::{Incident, IncidentTiming, Symptom};
-use super::outage::{ClientAnswer, OutageWatch};
+use super::outage::{ClientAnswer, OutageWatch, PastOutage};
 use super::repeats::RecurringFaults;
 use super::{event_causes, sender, title};
 use crate::incidents::{IncidentNames, InterruptionKind, ReportedEvent, ServiceInterruption};
@@ -173,7 +173,10 @@ impl IncidentTracker {
 
     /// Counts an outage from the moment when a service went down.
     pub fn record_interruption(&mut self, now_ms: u64, stop: &ServiceInterruption) {
-        if stop.kind == InterruptionKind::Unreachable && self.has_recent_outage(now_ms, &stop.key) {
+        if stop.kind == InterruptionKind::Unreachable
+            && let Some(outage) = self.recent_outage(now_ms, &stop.key)
+        {
+            outage.extend_to_probe(now_ms);
             return;
         }
         let began_ms = now_ms.saturating_sub(ms(stop.length));
@@ -207,14 +210,13 @@ impl IncidentTracker {
         self.outages.backdate(key, time_ms);
     }
 
-    /// Returns whether an outage of the group has just ended. The probe sees the same one later, and measures
-    /// it less exactly.
-    fn has_recent_outage(&self, now_ms: u64, key: &str) -> bool {
-        let mut outages = self.open.iter().filter_map(|it| it.interrupted.get(key));
-        outages.any(|outage| {
-            let ended_ms = outage.began_ms.saturating_add(outage.length_ms);
-            now_ms.abs_diff(ended_ms) < self.timing.grace_ms
-        })
+    /// Returns an outage of the group that has just ended. The probe sees the same one later.
+    fn recent_outage(&mut self, now_ms: u64, key: &str) -> Option<&mut PastOutage> {
+        let grace_ms = self.timing.grace_ms;
+        self.open
+            .iter_mut()
+            .filter_map(|incident| incident.interrupted.get_mut(key))
+            .find(|outage| now_ms.abs_diff(outage.ended_ms()) < grace_ms)
     }
 
     /// Handles a step of a scheduled drill, of which only a failure is notified.

@@ -4,12 +4,14 @@ use super::pair::{ALPHA, BETA, Pair};
 use super::{KEY, group_id, name};
 use crate::ObserverMessage;
 use crate::clients::StartSample;
-use crate::incidents::ReportedEvent;
+use crate::incidents::{InterruptionKind, ReportedEvent, ServiceInterruption};
 use crate::schedule::CheckWork;
+use std::time::Duration;
 use systole_protocol::exit::{DEGRADED, DOWN};
 use systole_protocol::health::{VerdictInput, verdict};
 use systole_protocol::web::{Answer, ClientRequest, Observation, Transport};
 use systole_protocol::{Finding, FindingKind};
+use systole_types::api::cause::{GroupCause, StopCause};
 use systole_types::api::output::GroupChange;
 use systole_types::node_check::{CheckFailures, NodeCheckStatus};
 use systole_types::status::ClientService;
@@ -125,6 +127,7 @@ fn outage_after_a_failover_includes_the_time_without_answers_on_the_peer() {
             standby.observe(&failed);
         }
         standby.record_unanswered(group_id(), 20_000);
+        standby.record_unanswered(group_id(), 3_000);
         standby.observe(&failed);
         standby.set_time(standby.now, 106_000);
         standby.observe(&moved);
@@ -136,24 +139,52 @@ fn outage_after_a_failover_includes_the_time_without_answers_on_the_peer() {
 }
 
 #[test]
+fn outage_lasts_while_the_ports_of_a_started_service_stay_closed() {
+    let interruption = |kind, length_ms| ServiceInterruption {
+        key: KEY.into(),
+        service: "compose".into(),
+        length: Duration::from_millis(length_ms),
+        kind,
+    };
+
+    for (probe_delay_ms, expected_ms) in [(2_000, 6_000), (7_000, 13_000)] {
+        let mut pair = Pair::serving();
+        let status = pair.status(ALPHA);
+        let active = &mut pair.nodes[ALPHA];
+        active.set_time(active.now, 100_000);
+        active.observe(&status);
+
+        active.set_time(active.now, 106_000);
+        active.record_interruption(&interruption(InterruptionKind::Crash, 6_000));
+        active.observe(&status);
+
+        let passed_ms = 106_000 + probe_delay_ms;
+        active.set_time(active.now, passed_ms);
+        active.record_interruption(&interruption(InterruptionKind::Unreachable, 5_000));
+        active.observe(&status);
+
+        let log = active.incidents().full_log(passed_ms);
+        let outages = log.records.iter().filter_map(|it| it.outage.as_ref());
+        assert_eq!(
+            Vec::from_iter(outages.map(|it| it.length_ms)),
+            [expected_ms]
+        );
+    }
+}
+
+#[test]
 fn failed_group_tells_its_peer_since_when_its_page_has_failed() {
     let request = ClientRequest {
         at: ([192, 0, 2, 80], 80).into(),
         transport: Transport::default(),
         host: None,
     };
-    let failure = ReportedEvent::Event(Event::Group {
-        group: group_id(),
-        key: KEY.into(),
-        change: GroupChange::Restarting,
-        why: String::new(),
-        cause: None,
-    });
 
-    for (answer, is_reported) in [
-        (None, true),
-        (Some(Answer::Silent), true),
-        (Some(Answer::Status(302)), false),
+    for (answer, cause, is_reported) in [
+        (None, StopCause::Failed, true),
+        (Some(Answer::Silent), StopCause::Failed, true),
+        (Some(Answer::Status(302)), StopCause::Failed, false),
+        (None, StopCause::Operator, false),
     ] {
         let mut pair = Pair::serving();
         let check = pair.start_check(ALPHA, &CheckWork::Requests).unwrap();
@@ -173,11 +204,19 @@ fn failed_group_tells_its_peer_since_when_its_page_has_failed() {
 
         pair.run(20);
         let active = &mut pair.nodes[ALPHA];
-        active.record_event(0, &failure, "");
+        let stop = ReportedEvent::Event(Event::Group {
+            group: group_id(),
+            key: KEY.into(),
+            change: GroupChange::Releasing,
+            why: String::new(),
+            cause: Some(GroupCause::Stop { cause, to: None }),
+        });
+        active.record_event(0, &stop, "");
         let report = (
             name("beta"),
             ObserverMessage::Unanswered(group_id(), 20_000),
         );
-        assert_eq!(active.messages.contains(&report), is_reported, "{answer:?}");
+        let is_sent = active.messages.contains(&report);
+        assert_eq!(is_sent, is_reported, "{answer:?}, {cause:?}");
     }
 }
