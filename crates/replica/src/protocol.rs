@@ -405,6 +405,11 @@ pub fn step(text: impl Display) {
     print(step_line(text));
 }
 
+/// Tells the daemon for how long the primary has been unable to commit, before `status` fails.
+pub fn report_stall(seconds: u64) {
+    print(ReportLine::Stalled(seconds));
+}
+
 /// Tells the daemon where the old data were moved.
 pub fn report_aside(path: &Path) {
     print(aside_line(path));

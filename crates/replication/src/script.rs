@@ -213,6 +213,8 @@ pub enum ReportLine<'a> {
     Lag(Option<u64>),
     /// The free and the total bytes of a mounted volume.
     Space(u64, u64),
+    /// From a failed `status`: the seconds for which the service has been unable to commit.
+    Stalled(u64),
 }
 
 impl<'a> ReportLine<'a> {
@@ -235,6 +237,7 @@ impl<'a> ReportLine<'a> {
             "note" => Self::Note(value),
             "lag" => Self::Lag(value.parse().ok()),
             "space" => two_numbers(value).map(|(free, size)| Self::Space(free, size))?,
+            "stalled" => Self::Stalled(value.parse().ok()?),
             _ => return None,
         })
     }
@@ -265,6 +268,7 @@ impl Display for ReportLine<'_> {
             Self::Lag(Some(milliseconds)) => write!(f, "lag: {milliseconds}"),
             Self::Lag(None) => f.write_str("lag:"),
             Self::Space(free, size) => write!(f, "space: {free} {size}"),
+            Self::Stalled(seconds) => write!(f, "stalled: {seconds}"),
         }
     }
 }
@@ -299,6 +303,7 @@ mod tests {
             ("note: n", ReportLine::Note("n")),
             ("lag: 5", ReportLine::Lag(Some(5))),
             ("space: 3 8", ReportLine::Space(3, 8)),
+            ("stalled: 14", ReportLine::Stalled(14)),
         ] {
             assert_eq!(ReportLine::parse(text), Some(line));
             assert_eq!(line.to_string(), text);

@@ -188,6 +188,11 @@ impl ServiceAgent {
         delegate!(self.kind, has_usable_status())
     }
 
+    /// Returns for how long the service had made clients wait, if the last status has failed and said so.
+    pub fn stalled_for(&self) -> Option<Duration> {
+        delegate!(self.kind, stalled_for())
+    }
+
     /// Stops calling `status` on a script that does not implement it.
     pub fn disable_status(&self) {
         delegate!(self.kind, disable_status());

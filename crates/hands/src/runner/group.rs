@@ -31,7 +31,7 @@ const NOTABLE_STOP: Duration = Duration::from_millis(750);
 /// What the drivers of a group remember between jobs. Members are identified by their index.
 #[derive(Debug, Default)]
 pub struct RunnerState {
-    /// When the first health check began that a member has failed, or has left waiting for long.
+    /// When the first health check or commit began that a member has failed, or has left waiting for long.
     pub unanswered_since: BTreeMap<usize, tokio::time::Instant>,
     /// The task that runs the group's preflight and standby checks.
     pub standby_check: Option<Task>,

@@ -117,6 +117,11 @@ pub(crate) trait ServiceKind {
         true
     }
 
+    /// Returns for how long the service had made clients wait, if the last status has failed and said so.
+    fn stalled_for(&self) -> Option<Duration> {
+        None
+    }
+
     /// Stops querying a service whose status is not usable.
     fn disable_status(&self) {}
 

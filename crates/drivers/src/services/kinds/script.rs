@@ -43,6 +43,8 @@ pub struct ResourceScript {
     convention: StatusConvention,
     /// The last known role, for a replica script with protocol 2.
     pub role: Option<KnownRole>,
+    /// For how long such a replica had been unable to commit, according to its last `status`.
+    stalled_for: Locked<Option<Duration>>,
     /// Whether `status` has ever reported running or stopped.
     answers: AtomicBool,
     /// Whether the service was started here or reported running.
@@ -90,6 +92,7 @@ impl ResourceScript {
             environment,
             convention,
             role: None,
+            stalled_for: Locked::default(),
             answers: AtomicBool::new(false),
             runs: AtomicBool::new(false),
             uses_exit_codes: AtomicBool::new(false),
@@ -106,11 +109,11 @@ impl ResourceScript {
     pub async fn status(&self, limits: &ActionTimeouts, process_lock: &ProcessLock) -> AgentStatus {
         if let Some(role) = &self.role {
             self.answers.store(true, Relaxed);
-            return role.interpret(DriverAnswer::of(
-                &self
-                    .run(AgentAction::Status, &[], limits, process_lock)
-                    .await,
-            ));
+            let call = self
+                .run(AgentAction::Status, &[], limits, process_lock)
+                .await;
+            *self.stalled_for.lock() = call.as_ref().ok().and_then(driver_status::stall);
+            return role.interpret(DriverAnswer::of(&call));
         }
         if self.status_disabled.load(Relaxed) {
             return AgentStatus::Inconclusive;

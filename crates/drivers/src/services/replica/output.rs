@@ -79,6 +79,7 @@ impl ScriptAnswer {
                     free_bytes,
                 })
             }
+            ReportLine::Stalled(_) => {}
             ReportLine::Step(text) => self.add(DetailKind::Step, text),
             ReportLine::Blocker(text) => self.add(DetailKind::Blocker, text),
             ReportLine::Backlog => self.facts.backlogs += 1,

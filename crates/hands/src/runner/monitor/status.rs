@@ -10,7 +10,7 @@ use systole_protocol::bridge::LogLevel;
 use systole_supervisor::monitoring::{
     StatusDisplay, StatusMonitor, StatusPolicy, StatusReading, StatusStep, StatusWarning,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Polls the agent's status until it fails. Its lock prevents overlapping calls.
 pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
@@ -55,7 +55,13 @@ pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) 
                 agent.disable_status();
                 return std::future::pending().await;
             }
-            StatusStep::Fail(fault) => return fault.to_string(),
+            StatusStep::Fail(fault) => {
+                let stall = agent.stalled_for();
+                if let Some(since) = stall.and_then(|length| Instant::now().checked_sub(length)) {
+                    runner.memory().unanswered_since.entry(at).or_insert(since);
+                }
+                return fault.to_string();
+            }
         }
     }
 }

@@ -5,7 +5,6 @@
 //! process list, where later actions read its age.
 
 use crate::mariadb::error::{Error, Result};
-use crate::mariadb::finding::MariaFinding;
 use crate::mariadb::instance::{MariaInstance, RuntimeFlag};
 use crate::mariadb::peer;
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession, literal};
@@ -28,9 +27,9 @@ fn probe_age(session: &mut MariaSession) -> Result<Option<u64>> {
     probes.last().map(|probe| probe.get("age")).transpose()
 }
 
-/// Reports a probe that hangs.
-pub fn hang(session: &mut MariaSession) -> Result<Option<MariaFinding>> {
-    Ok((probe_age(session)? >= Some(HUNG_SECONDS)).then_some(MariaFinding::DiskHangs))
+/// Returns the age of a probe that hangs.
+pub fn hung_seconds(session: &mut MariaSession) -> Result<Option<u64>> {
+    Ok(probe_age(session)?.filter(|age| *age >= HUNG_SECONDS))
 }
 
 /// Whether a failover would help. Storage that the nodes share hangs on both.

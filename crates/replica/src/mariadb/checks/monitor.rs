@@ -10,7 +10,7 @@ use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::recovery::{position_table, relay, watermark};
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
 use crate::mariadb::{encryption, events, gate, password, server, settings, trust, upkeep};
-use crate::protocol::{DriverReport, DriverSyncState, VerbEnvironment};
+use crate::protocol::{self, DriverReport, DriverSyncState, VerbEnvironment};
 use crate::store::DataMarker;
 use crate::wait;
 use std::time::{Duration, Instant};
@@ -71,11 +71,12 @@ fn examine_primary(instance: &MariaInstance, can_fail_over: bool) -> Result<u32>
     let mut session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
     let domain = session.value("@@global.gtid_domain_id")?;
     if can_fail_over
-        && let Some(finding) = disk::hang(&mut session)?
+        && let Some(seconds) = disk::hung_seconds(&mut session)?
         && disk::works_on_replica(instance, &mut session)?
     {
         RuntimeFlag::DiskHung.set(true)?;
-        return Err(finding.into());
+        protocol::report_stall(seconds);
+        return Err(MariaFinding::DiskHangs.into());
     }
 
     disk::probe(session)?;
@@ -198,7 +199,9 @@ fn observe(instance: &MariaInstance, identity: u32, purpose: Purpose) -> Result<
     let (state, mut findings) = watch(purpose.linger, || replica.assess())?;
     // Otherwise commits are blocked until the daemon has this answer.
     if state == DriverSyncState::InSync || RuntimeFlag::Standalone.is_set()? {
-        findings.extend(disk::hang(&mut replica.local)?);
+        if disk::hung_seconds(&mut replica.local)?.is_some() {
+            findings.push(MariaFinding::DiskHangs);
+        }
         // This runs more often than `status`, which reports a probe that cannot start.
         let _ = disk::probe(replica.local);
         findings.extend(audit::recent(instance, None));

@@ -101,7 +101,7 @@ pub fn audit(
                 .map(|slot| PgFinding::LocalSlot(slot.name)),
         );
         findings.extend((!access::role_is_usable(session)?).then_some(PgFinding::RoleBroken));
-        findings.extend(disk::hangs(session)?.then_some(PgFinding::DiskHangs));
+        findings.extend(disk::hung_seconds(session)?.map(|_| PgFinding::DiskHangs));
         findings.extend(archive::is_failing(session)?.then_some(PgFinding::ArchiveFails));
         if let Some(host) = observation.peer_host().and_then(|host| host.parse().ok()) {
             findings.extend(try_replica_port(cluster, host)?);

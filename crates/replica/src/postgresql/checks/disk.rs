@@ -14,7 +14,8 @@ use std::time::Duration;
 
 const PROBE: &str = "SET application_name = 'systole disk probe'; SET synchronous_commit = local;
     SELECT pg_logical_emit_message(true, 'systole', '')";
-const PROBES: &str = "SELECT FROM pg_stat_activity WHERE application_name = 'systole disk probe' AND usename = session_user";
+const PROBES: &str =
+    "pg_stat_activity WHERE application_name = 'systole disk probe' AND usename = session_user";
 /// A temporary slot is one of the few things that a replica can be made to sync. It ends with its session.
 const REPLICA_PROBE: &str =
     "SELECT pg_create_physical_replication_slot('systole_disk_probe', false, true)";
@@ -29,11 +30,11 @@ const HUNG: &str = "disk-hung";
 /// The time within which the daemon stops a failed group, and tries it again in place.
 const RESTART: Duration = Duration::from_secs(300);
 
-/// Whether a probe hangs.
-pub fn hangs(session: &SqlSession) -> Result<bool> {
+/// Returns the age of a probe that hangs.
+pub fn hung_seconds(session: &SqlSession) -> Result<Option<u64>> {
     session.value(&format!(
-        "EXISTS ({PROBES} AND state = 'active' AND wait_event_type IS DISTINCT FROM 'Lock'
-         AND backend_start < now() - interval '{HUNG_SECONDS} s')"
+        "SELECT max(extract(epoch FROM now() - backend_start))::bigint FROM {PROBES} AND state = 'active'
+         AND wait_event_type IS DISTINCT FROM 'Lock' AND backend_start < now() - interval '{HUNG_SECONDS} s'"
     ))
 }
 
@@ -42,7 +43,7 @@ pub fn probe(mut session: SqlSession) -> Result<()> {
     // The creation of a file has no wait event.
     let is_due: bool = session.value(&format!(
         "EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'IO' AND wait_event !~ 'Read|Prefetch'
-             OR state = 'active' AND backend_xid IS NOT NULL AND wait_event IS NULL) AND NOT EXISTS ({PROBES})"
+             OR state = 'active' AND backend_xid IS NOT NULL AND wait_event IS NULL) AND NOT EXISTS (SELECT FROM {PROBES})"
     ))?;
     if !is_due {
         return Ok(());

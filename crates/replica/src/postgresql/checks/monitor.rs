@@ -63,8 +63,11 @@ fn examine(cluster: &PgCluster, session: SqlSession) -> Result<bool> {
 
     // A lock on a catalog must not look like a hung server.
     session.execute("SET lock_timeout = '1s'")?;
-    if disk::hangs(&session)? && would_failover_help(cluster, &session)? {
+    if let Some(seconds) = disk::hung_seconds(&session)?
+        && would_failover_help(cluster, &session)?
+    {
         disk::record_hang(cluster)?;
+        crate::protocol::report_stall(seconds);
         return Err(Error::Blocked(Box::new(PgFinding::DiskHangs)));
     }
 

@@ -10,12 +10,13 @@ const SCRIPT: &str = r#"#!/bin/sh
 # systole: protocol 2
 case $1 in
 start) touch /run/primary; [ ! -e /var/hangs-at-once ] || touch /var/hung ;;
-stop) [ ! -e /var/hung ] && rm -f /run/primary ;;
+stop) [ ! -e /var/hung ] && rm -f /run/primary /var/stalled ;;
 status)
+    if [ -e /var/stalled ]; then echo 'stalled: 300'; echo 'the disk hangs'; exit 4; fi
     if [ -e /var/hung ]; then echo 'no answer'; exit 4; fi
     if [ -e /run/primary ]; then echo running; else echo stopped; exit 3; fi ;;
 alone) if [ -e /var/full ]; then echo 'no space'; exit 1; fi ;;
-fit) cat /var/fit ;;
+fit) [ ! -e /var/stalled ] && cat /var/fit ;;
 rejoin)
     if rm /var/fail-once 2>/dev/null; then echo 'no space'; exit 1; fi
     echo 'step: base backup, 34%'; until grep -q complete /var/fit; do sleep 0.1; done ;;
@@ -247,6 +248,18 @@ fn a_primary_that_hangs_before_its_first_status_has_failed() {
     pair.beta
         .sh("touch /var/hangs-at-once; systole takeover >/dev/null 2>&1 &");
     shows(&pair, &pair.alpha, "a stop failed on beta");
+}
+
+#[test]
+fn outage_includes_the_time_in_which_the_primary_could_not_commit() {
+    let pair = in_sync();
+    pair.alpha.sh("touch /var/stalled");
+    pair.wait_for_log(&pair.alpha, "status is unknown: the disk hangs");
+
+    let has_five_minutes = r#"grep -E '"length_ms": ?3[0-9]{5}\b' /var/lib/heartbeat/incidents"#;
+    pair.wait("the record of the outage", |pair| {
+        Ok(pair.alpha.node.sh(has_five_minutes)?.status.success())
+    });
 }
 
 #[test]

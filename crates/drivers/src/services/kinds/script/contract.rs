@@ -56,6 +56,10 @@ impl ServiceKind for ResourceScript {
         self.answers()
     }
 
+    fn stalled_for(&self) -> Option<Duration> {
+        *self.stalled_for.lock()
+    }
+
     fn disable_status(&self) {
         ResourceScript::disable_status(self);
     }

@@ -2,10 +2,13 @@
 //! about its service, so the last known role counts.
 
 use super::{STATUS_UNKNOWN, StatusConvention, status_output};
+use crate::process::capture::OutputCapture;
 use crate::process::{CallError, FinishedProcess, describe_exit};
 use crate::services::agent::AgentStatus;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use systole_replication::script::ReportLine;
 
 /// The result of one call of `status`.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,7 +37,7 @@ impl DriverAnswer {
         };
 
         let text = finished.output.text();
-        let output = finished.output.error_suffix();
+        let output = explanation(&text);
         let exit = describe_exit(finished.status);
         match (
             finished.status.code(),
@@ -51,6 +54,29 @@ impl DriverAnswer {
             _ => DriverAnswer::CannotRun(format!("its driver cannot run ({exit}){output}")),
         }
     }
+}
+
+/// Returns for how long the service has been unable to commit, if `status` has said that.
+pub(super) fn stall(finished: &FinishedProcess) -> Option<Duration> {
+    finished.output.text().lines().find_map(stall_in_line)
+}
+
+fn stall_in_line(line: &str) -> Option<Duration> {
+    match ReportLine::parse(line)? {
+        ReportLine::Stalled(seconds) => Some(Duration::from_secs(seconds)),
+        _ => None,
+    }
+}
+
+/// Returns the part of the output that is meant for people, as the end of a message.
+fn explanation(text: &str) -> String {
+    let mut rest = OutputCapture::default();
+    for line in text.split_inclusive('\n') {
+        if stall_in_line(line).is_none() {
+            rest.push(line.as_bytes());
+        }
+    }
+    rest.error_suffix()
 }
 
 /// Whether a replica may be the primary. A file in the run directory carries that over a restart of
@@ -115,18 +141,29 @@ impl KnownRole {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::process::capture::OutputCapture;
     use std::os::unix::process::ExitStatusExt;
     use std::process::ExitStatus;
 
-    fn answer(code: i32, text: &str) -> DriverAnswer {
+    fn finished(code: i32, text: &str) -> FinishedProcess {
         let mut output = OutputCapture::default();
         output.push(text.as_bytes());
-        DriverAnswer::of(&Ok(FinishedProcess {
+        FinishedProcess {
             status: ExitStatus::from_raw(code << 8),
             output,
             leftover: None,
-        }))
+        }
+    }
+
+    fn answer(code: i32, text: &str) -> DriverAnswer {
+        DriverAnswer::of(&Ok(finished(code, text)))
+    }
+
+    #[test]
+    fn length_of_a_stall_is_read_and_left_out_of_the_message() {
+        let text = "stalled: 14\nthe disk hangs\n";
+        assert_eq!(stall(&finished(4, text)), Some(Duration::from_secs(14)));
+        assert_eq!(answer(4, text), answer(4, "the disk hangs\n"));
+        assert_eq!(stall(&finished(4, "stalled: for ever\n")), None);
     }
 
     #[test]
