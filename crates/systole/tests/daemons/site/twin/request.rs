@@ -50,10 +50,15 @@ impl RequestKind {
         })
     }
 
-    /// Returns how many requests may be open at once. One to a dead node must not hold up the next,
-    /// but each waiting write occupies a server process.
+    /// Returns how many requests may be open at once. Pages that wait for a hung node must not hold up
+    /// the next visitor, but each waiting write occupies a server process.
     pub fn concurrency(self) -> usize {
-        if self == RequestKind::Page { 8 } else { 3 }
+        match self {
+            RequestKind::Page => {
+                (RESPONSE_TIMEOUT.as_millis() / self.period().as_millis()) as usize
+            }
+            RequestKind::Commit | RequestKind::Upload => 3,
+        }
     }
 
     pub fn send(self, address: Ipv4Addr, name: &str, tls: &Arc<ClientConfig>) -> io::Result<()> {
