@@ -100,6 +100,14 @@ pub struct Guard {
     last_input_at: Moment,
 }
 
+/// How a group becomes active on this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Acquisition {
+    Start,
+    /// The previous daemon has left it running.
+    Adoption,
+}
+
 impl Guard {
     /// Creates the guard. `known` has the last message received from each peer before this daemon
     /// started.
@@ -314,7 +322,7 @@ impl Guard {
         let Some(index) = self.groups.iter().position(|g| g.id == group) else {
             return Ok(());
         };
-        self.check_peers(&self.groups[index], now)?;
+        self.check_peers(&self.groups[index], Acquisition::Adoption, now)?;
         self.groups[index].started = true;
         self.groups[index].unstopped = false;
         Ok(())
@@ -369,10 +377,15 @@ impl Guard {
                 veto: true,
             });
         }
-        self.check_peers(group, now)
+        self.check_peers(group, Acquisition::Start, now)
     }
 
-    fn check_peers(&self, group: &GuardedGroup, now: Moment) -> Result<(), GuardViolation> {
+    fn check_peers(
+        &self,
+        group: &GuardedGroup,
+        acquisition: Acquisition,
+        now: Moment,
+    ) -> Result<(), GuardViolation> {
         let violation = |rule, what| {
             Err(GuardViolation {
                 rule,
@@ -414,6 +427,8 @@ impl Guard {
             let ago = ago.as_millis();
             match state {
                 ClaimState::Idle | ClaimState::Want => {}
+                // A failed stop forbids a start, but does not end a group that runs here.
+                ClaimState::Blocked if acquisition == Acquisition::Adoption => {}
                 ClaimState::Stopping => {
                     let what = format!(
                         "{me} tried to start {key}, which {name} was still stopping {ago} ms ago"

@@ -173,6 +173,21 @@ fn s4_no_start_while_a_peers_claim_is_fresh() {
 }
 
 #[test]
+fn adoption_is_vetoed_by_every_held_claim_but_a_failed_stop() {
+    for (state, expected) in [
+        (ClaimState::Starting, Some(Assertion::S4)),
+        (ClaimState::Running, Some(Assertion::S4)),
+        (ClaimState::Stopping, Some(Assertion::S7)),
+        (ClaimState::Blocked, None),
+    ] {
+        let mut guard = guard(&[]);
+        receive(&mut guard, 0, beat("a", GENERATION, 1, state, &[]));
+        let veto = guard.allow_adoption(GroupId::of_key(KEY), at(1)).err();
+        assert_eq!(veto.map(|it| it.rule), expected, "{state:?}");
+    }
+}
+
+#[test]
 fn s4_counts_own_running_time_only() {
     let mut guard = guard(&[]);
     receive(

@@ -320,6 +320,7 @@ impl SafetyCheck<'_> {
         // still run. Only an operator can override that.
         if peer.is_blocked(self.group.settings.id)
             && (peer.is_alive() || !self.group.is_ordered_here())
+            && !self.outlasts_failed_stop(peer)
         {
             return Err(StartBlocker::Blocked {
                 on: name(),
@@ -561,6 +562,7 @@ impl SafetyCheck<'_> {
         }
         let claim = peer.claim(id);
         match claim.map(|c| c.state) {
+            Some(ClaimState::Blocked) if self.outlasts_failed_stop(peer) => {}
             Some(state) if state.is_held() => return Err(StartBlocker::Held { by: name() }),
             Some(ClaimState::Want) if self.asks_for_leftover(peer) => {}
             Some(ClaimState::Want)
@@ -643,6 +645,14 @@ impl SafetyCheck<'_> {
         settings.rules.include(Rules::LateEvidence)
             && self.group.leftover().is_some()
             && claim.is_some_and(|claim| claim.to.as_ref() == Some(&settings.me))
+    }
+
+    /// Returns whether this node keeps a leftover although a live peer has failed to stop the group. An active
+    /// node would keep it too, and after a stop no node could start it again.
+    fn outlasts_failed_stop(&self, peer: &Peer) -> bool {
+        self.cluster.settings.rules.include(Rules::LateEvidence)
+            && self.group.leftover().is_some()
+            && peer.is_alive()
     }
 
     /// Returns whether the claim releases the group to this node, in a later epoch than this node's
