@@ -531,8 +531,8 @@ impl ReportedGroup<'_> {
                 if group.clients == Some(ClientService::Elsewhere) =>
             {
                 degraded!(
-                    "{name} is not running on any reachable node, but its ports answer, so it probably runs on {}. \
-                     Check the links between the nodes",
+                    "{name} probably runs on {}: no heartbeats arrive from there, but its ports answer. Check the \
+                     links between the nodes",
                     joined(nodes)
                 )
             }
@@ -540,7 +540,8 @@ impl ReportedGroup<'_> {
                 if group.clients == Some(ClientService::Unknown) =>
             {
                 degraded!(
-                    "{name} is not running on any reachable node, and its state on {} is unknown; {then}",
+                    "{name} may still run on {}: no heartbeats arrive from there, and this node has seen no \
+                     outage; {then}",
                     joined(nodes)
                 )
             }

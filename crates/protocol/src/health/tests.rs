@@ -156,13 +156,7 @@ fn troubleshooting_page_covers_every_problem_and_quotes_only_real_messages() {
     }
     let outages = all("down!(")
         .filter(|text| !matches!(section(text), Some("A service is down" | "No quorum")));
-    // The same words can report an outage or only a doubt, and then need a row in both places.
-    let is_quoted_as_warning = |message: &str| {
-        quoted.iter().any(|(heading, quotation)| {
-            *heading != "A service is down" && quotes(quotation, message)
-        })
-    };
-    let warnings = all("degraded!(").filter(|text| !is_quoted_as_warning(text));
+    let warnings = all("degraded!(").filter(|text| section(text) == Some("A service is down"));
     faults.extend(
         outages
             .chain(warnings)
