@@ -4,6 +4,7 @@ use std::time::Duration;
 use systole_observer::ObserverEvent;
 use systole_observer::findings::{FindingOrigin, FindingSource};
 use systole_observer::incidents::ServiceInterruption;
+use systole_observer::unanswered::MonitorReport;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::{DrillReport, Finding, FindingDetail, FindingKey};
@@ -37,6 +38,8 @@ pub enum TaskReport {
     },
     /// A service of an active group was down, which the core learns late or never.
     Interrupted(ServiceInterruption),
+    /// What the monitoring of an active group has seen.
+    Monitored(GroupId, MonitorReport),
     /// A step of `systole drill --scheduled`.
     ScheduledDrill(DrillReport),
     /// A line for the log.

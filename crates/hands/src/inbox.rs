@@ -385,6 +385,9 @@ impl Inbox {
             TaskReport::Listed(source, all) => self.observer.lock().list_details(source, all),
             TaskReport::Observed(event) => self.handle_observed(event),
             TaskReport::Interrupted(stop) => self.notifications.add_interruption(&stop),
+            TaskReport::Monitored(group, report) => {
+                self.observer.lock().record_monitoring(group, report)
+            }
             TaskReport::ScheduledDrill(report) => self.notifications.add_drill(&report),
             TaskReport::Findings(origin, all) => self.observe(|it| it.report_findings(origin, all)),
         }

@@ -39,7 +39,7 @@ pub enum InterruptionKind {
     Crash,
     /// No port of a service address answered the probes.
     Unreachable,
-    /// A service has failed, after a health check of its group had been waiting or failing for this long.
+    /// The group has failed, after it had left probes unanswered for this long.
     Unanswered,
 }
 

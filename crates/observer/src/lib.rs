@@ -16,7 +16,7 @@
 //! | [`checks`], [`findings`], `split_brain` | Confirm results, and keep the unresolved problems. |
 //! | `facts` | Exchanges what the peers need to know. |
 //! | `status`, `notes` | Complete the status, and derive the line `Not verified:`. |
-//! | [`incidents`], `notifications` | Measure outages, and decide when to notify. |
+//! | [`incidents`], [`unanswered`], `notifications` | Measure outages, and decide when to notify. |
 //! | [`saved`] | Defines the evidence that outlives the daemon. |
 #![forbid(unsafe_code)]
 
@@ -46,5 +46,6 @@ mod state;
 mod status;
 #[cfg(test)]
 mod tests;
+pub mod unanswered;
 
 pub use machine::{DaemonOrigin, Observer, ObserverEvent, ObserverMessage, ObserverSettings};

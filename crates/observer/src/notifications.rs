@@ -1,21 +1,17 @@
 //! Connects the incident tracker with the rest of the observer's evidence.
 
+use crate::Observer;
 use crate::incidents::incident::Incident;
 use crate::incidents::outage::{ClientAnswer, server};
 use crate::incidents::tracker::{DueReports, IncidentTracker};
 use crate::incidents::{InterruptionKind, ReportedEvent, ServiceInterruption};
 use crate::saved::SavedIncidents;
-use crate::{Observer, ObserverMessage};
 use std::collections::BTreeSet;
 use systole_protocol::RunEvidence;
 use systole_protocol::health::{StatusProblem, VerdictInput, verdict};
 use systole_types::api::cause::{GroupCause, StopCause};
 use systole_types::api::output::GroupChange;
-use systole_types::time::ms;
 use systole_types::{ClusterStatus, Event, GroupId};
-
-/// A request that has waited for less may only be slow.
-const SLOW_REQUEST_MS: u64 = 2000;
 
 impl Observer {
     /// Returns the incidents, for the inputs and outputs that concern nothing else.
@@ -54,43 +50,6 @@ impl Observer {
             group.state.was_stopped |= stop.kind == InterruptionKind::Stop;
         }
         self.incidents.record_interruption(self.wall_ms, stop);
-
-        if stop.kind == InterruptionKind::Unanswered {
-            self.share_unanswered(GroupId::of_key(&stop.key), ms(stop.length));
-        }
-    }
-
-    /// After a failover a peer reports the outage, and sees only its end.
-    fn share_unanswered(&mut self, group: GroupId, length_ms: u64) {
-        for peer in &self.facts.listeners {
-            self.messages
-                .push_back((peer.clone(), ObserverMessage::Unanswered(group, length_ms)));
-        }
-    }
-
-    /// Lets the outage of a group that has failed begin with its first failed request.
-    fn count_failed_requests(&mut self, id: GroupId) {
-        let Some(group) = self.groups.get_mut(&id) else {
-            return;
-        };
-        let Some(since) = group.state.profile.unanswered_since.take() else {
-            return;
-        };
-
-        let length_ms = ms(self.now.since(since));
-        if length_ms >= SLOW_REQUEST_MS {
-            self.record_unanswered(id, length_ms);
-            self.share_unanswered(id, length_ms);
-        }
-    }
-
-    /// Records that a group had not answered for this long when it failed, here or on a peer.
-    pub fn record_unanswered(&mut self, group: GroupId, length_ms: u64) {
-        if let Some(group) = self.groups.get(&group) {
-            let began_ms = self.wall_ms.saturating_sub(length_ms);
-            self.incidents
-                .backdate_outage(&group.key, began_ms..self.wall_ms);
-        }
     }
 
     /// Updates the incidents from a completed status, and returns its problems.

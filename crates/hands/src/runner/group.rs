@@ -20,6 +20,7 @@ use systole_drivers::services::group::{GroupServices, ServiceHistory};
 use systole_drivers::services::replica::GroupReplicas;
 use systole_drivers::task::{Locked, Task, now};
 use systole_observer::incidents::{InterruptionKind, ServiceInterruption};
+use systole_observer::unanswered::MonitorReport;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
 use systole_supervisor::groups::{Duty, GroupHandle, MemberDefinition, Supervisor, members};
@@ -31,8 +32,6 @@ const NOTABLE_STOP: Duration = Duration::from_millis(750);
 /// What the drivers of a group remember between jobs. Members are identified by their index.
 #[derive(Debug, Default)]
 pub struct RunnerState {
-    /// When the first health check or commit began that a member has failed, or has left waiting for long.
-    pub unanswered_since: BTreeMap<usize, tokio::time::Instant>,
     /// The task that runs the group's preflight and standby checks.
     pub standby_check: Option<Task>,
     /// The task that looks for a hung disk during the recovery from a failure.
@@ -237,11 +236,7 @@ impl GroupRunner {
         kind: InterruptionKind,
         length: Duration,
     ) {
-        let is_background = self.supervisor().is_background(self.handle.member(index));
-        if is_background
-            || !self.is_held()
-            || kind == InterruptionKind::Stop && length < NOTABLE_STOP
-        {
+        if !self.affects_clients(index) || kind == InterruptionKind::Stop && length < NOTABLE_STOP {
             return;
         }
         let stop = ServiceInterruption {
@@ -251,6 +246,26 @@ impl GroupRunner {
             kind,
         };
         let _ = self.shared.reports.send(TaskReport::Interrupted(stop));
+    }
+
+    /// Reports that a member has left a health check or a commit unanswered for this long.
+    pub(super) fn report_unanswered(&self, member: usize, length: Duration) {
+        if self.affects_clients(member) {
+            self.report_monitoring(MonitorReport::Unanswered { member, length });
+        }
+    }
+
+    pub(super) fn report_monitoring(&self, report: MonitorReport) {
+        let _ = self
+            .shared
+            .reports
+            .send(TaskReport::Monitored(self.id, report));
+    }
+
+    /// Returns whether clients would notice the failure of a member.
+    pub(super) fn affects_clients(&self, index: usize) -> bool {
+        let is_background = self.supervisor().is_background(self.handle.member(index));
+        !is_background && self.is_held()
     }
 
     /// Publishes an unusual state of a member for `status`, or clears it.

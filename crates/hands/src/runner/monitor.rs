@@ -14,6 +14,7 @@ use systole_drivers::services::agent::ServiceAgent;
 use systole_drivers::services::web;
 use systole_host::machine::listening;
 use systole_observer::incidents::InterruptionKind;
+use systole_observer::unanswered::MonitorReport;
 use systole_protocol::bridge::LogLevel;
 use systole_supervisor::monitoring::{OutageCause, OutsideJob};
 use tokio::time::Instant;
@@ -58,18 +59,12 @@ pub async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> Se
                 return ServiceOutage::Stopped(format!("during a package upgrade, {why}"));
             }
             OutageCause::Failure => {
-                report_unanswered_time(runner, at, agent);
+                if runner.affects_clients(at) {
+                    runner.report_monitoring(MonitorReport::Failed { member: at });
+                }
                 return ServiceOutage::Failed(why);
             }
         }
-    }
-}
-
-/// Clients have waited for as long as it took to confirm the failure.
-fn report_unanswered_time(runner: &GroupRunner, at: usize, agent: &ServiceAgent) {
-    let since = runner.memory().unanswered_since.values().min().copied();
-    if let Some(since) = since {
-        runner.report_interruption(at, agent, InterruptionKind::Unanswered, since.elapsed());
     }
 }
 

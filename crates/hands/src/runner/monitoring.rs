@@ -10,6 +10,7 @@ use std::time::Duration;
 use systole_drivers::reports::TaskReport;
 use systole_drivers::services::activity::ServiceActivity;
 use systole_drivers::task::{Task, now};
+use systole_observer::unanswered::MonitorReport;
 use systole_supervisor::groups::{
     ChangeReview, CheckReport, CheckResponse, Clients, Duty, EndCheck, FailureResponse,
     MemberRepair, Monitoring, StatusEvidence, Supervisor,
@@ -70,9 +71,9 @@ impl GroupRunner {
 
         let mut memory = self.memory();
         memory.monitoring = Some(review);
-        memory.unanswered_since.clear();
         memory.duties.retain(|_, (duty, _)| *duty == Duty::Repair);
         drop(memory);
+        self.report_monitoring(MonitorReport::Began);
         self.supervise(|supervisor| supervisor.begin_supervision(self.handle));
     }
 
@@ -198,7 +199,6 @@ impl GroupRunner {
             .agent(index)
             .map(|agent| self.under_way(index, agent, ServiceActivity::Failed(why)));
 
-        self.memory().unanswered_since.remove(&index);
         self.execute(MemberRepair::new(member)).await;
     }
 

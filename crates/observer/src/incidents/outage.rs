@@ -76,11 +76,12 @@ impl PastOutage {
         self.began_ms.saturating_add(self.length_ms)
     }
 
-    /// Ends the outage with the first passed probe, if the ports stayed closed after the services had started.
-    /// A client's request is more exact than the probe.
+    /// Ends the outage when the ports opened, if they stayed closed after the services had started. A client's
+    /// request is more exact than the probe.
     pub(super) fn extend_to_probe(&mut self, passed_ms: u64) {
-        let later_ms = passed_ms.saturating_sub(self.ended_ms());
-        if !self.is_measured && later_ms > PROBE_DELAY_MS {
+        let opened_ms = passed_ms.saturating_sub(PROBE_DELAY_MS);
+        let later_ms = opened_ms.saturating_sub(self.ended_ms());
+        if !self.is_measured && later_ms > 0 {
             self.length_ms = self.length_ms.saturating_add(later_ms);
             self.is_measured = true;
         }

@@ -1,5 +1,6 @@
 //! What requests to one group have shown.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +49,8 @@ pub(crate) struct ProfileEvidence {
     pub certificates: Vec<CertificateExpiry>,
     /// When this node began the first of its requests that have failed, or are still waiting.
     pub unanswered_since: Option<Moment>,
+    /// The same for the health checks of each member, by its index.
+    pub unanswered_checks: BTreeMap<usize, Moment>,
 }
 
 impl ProfileEvidence {
@@ -66,6 +69,10 @@ impl ProfileEvidence {
         }
         if has_page || !has_failure {
             self.unanswered_since = None;
+        }
+        // A check may keep failing for hours while the site serves.
+        if has_page {
+            self.unanswered_checks.clear();
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::ObserverMessage;
 use crate::clients::StartSample;
 use crate::incidents::{InterruptionKind, ReportedEvent, ServiceInterruption};
 use crate::schedule::CheckWork;
+use crate::unanswered::MonitorReport;
 use std::time::Duration;
 use systole_protocol::exit::{DEGRADED, DOWN};
 use systole_protocol::health::{VerdictInput, verdict};
@@ -147,7 +148,7 @@ fn outage_lasts_while_the_ports_of_a_started_service_stay_closed() {
         kind,
     };
 
-    for (probe_delay_ms, expected_ms) in [(2_000, 6_000), (7_000, 13_000)] {
+    for (probe_delay_ms, expected_ms) in [(2_000, 6_000), (7_000, 10_000)] {
         let mut pair = Pair::serving();
         let status = pair.status(ALPHA);
         let active = &mut pair.nodes[ALPHA];
@@ -168,6 +169,48 @@ fn outage_lasts_while_the_ports_of_a_started_service_stay_closed() {
         assert_eq!(
             Vec::from_iter(outages.map(|it| it.length_ms)),
             [expected_ms]
+        );
+    }
+}
+
+#[test]
+fn failed_service_is_reported_since_the_first_unanswered_check_of_its_group() {
+    use MonitorReport::{Answered, Began, Failed, Unanswered};
+
+    let page = Observation {
+        request: ClientRequest {
+            at: ([192, 0, 2, 80], 80).into(),
+            transport: Transport::default(),
+            host: None,
+        },
+        answer: Answer::Status(200),
+        certificate: None,
+    };
+    let length = Duration::from_secs(2);
+
+    for (meanwhile, pages, expected_ms) in [
+        (Answered { member: 0 }, vec![], 22_000),
+        (Unanswered { member: 1, length }, vec![], 22_000),
+        (Answered { member: 1 }, vec![], 2_000),
+        (Began, vec![], 2_000),
+        (Answered { member: 0 }, vec![page], 2_000),
+    ] {
+        let mut pair = Pair::serving();
+        pair.run(10);
+        pair.nodes[ALPHA].record_monitoring(group_id(), Unanswered { member: 1, length });
+        pair.run(20);
+
+        let active = &mut pair.nodes[ALPHA];
+        active.facts.listeners.extend([name("beta")]);
+        active.record_monitoring(group_id(), meanwhile);
+        active.record_spot_check(group_id(), &pages);
+        active.record_monitoring(group_id(), Unanswered { member: 0, length });
+        active.record_monitoring(group_id(), Failed { member: 0 });
+
+        let report = ObserverMessage::Unanswered(group_id(), expected_ms);
+        assert!(
+            active.messages.contains(&(name("beta"), report)),
+            "{meanwhile:?}, {pages:?}"
         );
     }
 }

@@ -13,6 +13,7 @@ use systole_drivers::services::agent::{AgentStatus, ServiceAgent};
 use systole_drivers::services::web;
 use systole_drivers::task::Stopwatch;
 use systole_host::machine::listening;
+use systole_observer::unanswered::MonitorReport;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::{Finding, FindingKey, FindingKind};
@@ -46,7 +47,7 @@ pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) 
 
     loop {
         if !std::mem::take(&mut poller.is_still_failing) {
-            runner.memory().unanswered_since.remove(&at);
+            runner.report_monitoring(MonitorReport::Answered { member: at });
         }
         sleep(poller.monitor.take_pause()).await;
 
@@ -101,7 +102,7 @@ impl CheckPoller<'_> {
         }
 
         if self.monitor.has_passed() {
-            runner.memory().unanswered_since.entry(at).or_insert(began);
+            runner.report_unanswered(at, began.elapsed());
         }
 
         let mut attempt = FailedAttempt {
@@ -306,7 +307,7 @@ async fn show_silence(
     );
     let has_answered = runner.history.lock().passed_check.contains(&at);
     if has_answered {
-        runner.memory().unanswered_since.entry(at).or_insert(began);
+        runner.report_unanswered(at, began.elapsed());
     }
     let _shown = has_answered.then(|| runner.under_way(at, agent, ServiceActivity::Degraded(why)));
     std::future::pending().await

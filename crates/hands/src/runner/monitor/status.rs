@@ -10,7 +10,7 @@ use systole_protocol::bridge::LogLevel;
 use systole_supervisor::monitoring::{
     StatusDisplay, StatusMonitor, StatusPolicy, StatusReading, StatusStep, StatusWarning,
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// Polls the agent's status until it fails. Its lock prevents overlapping calls.
 pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
@@ -56,9 +56,8 @@ pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) 
                 return std::future::pending().await;
             }
             StatusStep::Fail(fault) => {
-                let stall = agent.stalled_for();
-                if let Some(since) = stall.and_then(|length| Instant::now().checked_sub(length)) {
-                    runner.memory().unanswered_since.entry(at).or_insert(since);
+                if let Some(length) = agent.stalled_for() {
+                    runner.report_unanswered(at, length);
                 }
                 return fault.to_string();
             }

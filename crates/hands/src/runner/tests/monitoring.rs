@@ -2,7 +2,7 @@
 use super::*;
 use systole_config::service_options::{CheckSpec, MonitorInterval};
 use systole_drivers::reports::TaskReport;
-use systole_observer::incidents::InterruptionKind;
+use systole_observer::unanswered::MonitorReport;
 
 #[test]
 fn a_service_that_dies_right_after_its_restart_has_failed_again() {
@@ -104,15 +104,19 @@ fn time_of_the_failed_checks_is_reported_before_the_failure() {
         let mut fixture = ExecutorFixture::new(vec![vec![web]], &default_options());
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
 
-        let interruption = loop {
+        let mut unanswered = None;
+        loop {
             match fixture.reports.recv().await.unwrap() {
-                TaskReport::Interrupted(interruption) => break interruption,
+                TaskReport::Monitored(_, MonitorReport::Failed { member: 0 }) => break,
+                TaskReport::Monitored(_, MonitorReport::Answered { .. }) => unanswered = None,
+                TaskReport::Monitored(_, MonitorReport::Unanswered { member: 0, length }) => {
+                    unanswered = Some(length)
+                }
                 TaskReport::Input(Input::ResourceFailed { why, .. }) => panic!("no time: {why}"),
                 _ => {}
             }
-        };
-        assert_eq!(interruption.kind, InterruptionKind::Unanswered);
-        assert!(interruption.length >= Duration::from_millis(400));
+        }
+        assert!(unanswered >= Some(Duration::from_millis(200)));
         assert!(fixture.executor.release_everything().await);
     });
 }
