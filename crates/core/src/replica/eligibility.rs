@@ -94,7 +94,10 @@ impl ManagedGroup {
 
         let accepts_loss = replica.grant_override == Some(GrantOverride::AcceptLoss)
             && !peer.holds(self.settings.id);
-        if accepts_loss || replica.bypasses_grants(peer) {
+        if accepts_loss
+            || replica.bypasses_grants(peer)
+            || replica.may_reclaim_grant(cx, self, peer)
+        {
             return false;
         }
 

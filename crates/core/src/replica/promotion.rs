@@ -112,6 +112,28 @@ impl LocalReplica {
                 .is_some_and(|theirs| theirs.term.number == 0)
     }
 
+    /// Whether this node has lost its record, but the peer's record and both logs name its data as the newest.
+    /// The record alone is not enough, because the data may have been lost with it.
+    pub(super) fn may_reclaim_grant(
+        &self,
+        cx: RuleContext<'_>,
+        group: &ManagedGroup,
+        peer: &Peer,
+    ) -> bool {
+        if self.term().number > 0 || !cx.settings.rules.include(Rules::LateEvidence) {
+            return false;
+        }
+
+        let is_named = self
+            .announcement_of(peer)
+            .is_some_and(|theirs| theirs.term.grant == self.grant.own_grant());
+        let has_everything = matches!(
+            self.compare(peer, false),
+            DataComparison::Ahead | DataComparison::Equal
+        );
+        is_named && has_everything && !self.is_origin() && self.is_comparing(group, peer)
+    }
+
     fn compare(&self, peer: &Peer, in_sync: bool) -> DataComparison {
         let both = self
             .data()

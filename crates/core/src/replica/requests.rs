@@ -404,6 +404,11 @@ impl LocalReplica {
         let has_requested = grant.record.request != GrantRequest::Nobody;
         let timed_out = has_requested && cluster.clock.due(self.changed + GRANT_RESPONSE_TIMEOUT);
 
+        // A forced term makes the peer set its data aside, should the histories have forked.
+        if self.may_reclaim_grant(cluster.context(), &cluster.groups[index], peer) {
+            return Some(grant.seize(peer_term));
+        }
+
         let arbiter = match grant.arbiter() {
             Some(GrantArbiter::Nobody) if self.settings.grant_on_timeout => GrantArbiter::Silence,
             Some(arbiter) => arbiter,
