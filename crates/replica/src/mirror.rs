@@ -7,6 +7,7 @@
 
 mod error;
 mod follow;
+mod history;
 mod links;
 mod options;
 pub mod owners;

@@ -9,6 +9,7 @@ pub mod release;
 pub mod space;
 
 use super::error::{MirrorError, Result};
+use super::history::Marks;
 use super::links::ExternalLinks;
 use super::options::{Exclusions, MirrorOptions};
 use super::owners::OwnerMap;
@@ -49,6 +50,8 @@ struct PulledTree {
     links: ExternalLinks,
     /// The finding of the last full pass about the directories above.
     parent_finding: Option<ParentFinding>,
+    /// The source's mark, if it has sent one.
+    source_mark: Option<u64>,
 }
 
 impl PulledTree {
@@ -132,12 +135,14 @@ impl PullSession {
                 ledger: VersionLedger::of(share),
                 delays: release::Delays::default(),
                 kept: 0,
+                marks: None,
             },
             exclusions: Exclusions::new(&share.path, &options.exclude),
             findings: EntryFindings::default(),
             owners: OwnerMap::default(),
             links: ExternalLinks::default(),
             parent_finding: None,
+            source_mark: None,
         };
         let trees = mirror.shares.iter().map(tree).collect();
         Ok(PullSession {
@@ -164,6 +169,11 @@ impl PullSession {
         loop {
             match self.connection.receive()? {
                 SourceReply::Version(version) => self.version = version,
+                SourceReply::Marks(marks) => {
+                    for (tree, mark) in self.trees.iter_mut().zip(marks) {
+                        tree.source_mark = mark;
+                    }
+                }
                 SourceReply::Standing(standing) => return Ok(standing),
                 _ => return Err(MirrorError::Garbled),
             }
@@ -283,6 +293,10 @@ impl PullSession {
             .iter()
             .map(PulledTree::open)
             .collect::<Result<Vec<_>>>()?;
+        for tree in &mut self.trees {
+            let compare = |mark| Marks::compare(&tree.share, mark);
+            tree.memory.marks = tree.source_mark.map(compare).transpose()?;
+        }
         let plans = self.compare(&roots, kind)?;
         if kind == PassKind::Setup {
             for ((tree, root), plan) in self.trees.iter().zip(&roots).zip(&plans) {
@@ -320,7 +334,11 @@ impl PullSession {
         if self.mirror.has(Fact::Backlog) {
             self.mirror.clear(&[Fact::Backlog])?;
         }
-        self.mirror.set(Fact::Position, position.copied())
+        self.mirror.set(Fact::Position, position.copied())?;
+        if self.mirror.has(Fact::Returning) {
+            self.mirror.clear(&[Fact::Returning])?;
+        }
+        Ok(())
     }
 
     fn compare(

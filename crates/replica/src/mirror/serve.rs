@@ -9,7 +9,7 @@ use super::ssh::pairing;
 use super::state::{Fact, Mirror, Share, now};
 use super::tree::{directory::OpenDirectory, inodes, ledger::VersionLedger, marker};
 use super::wire::{self, Hello, PullRequest, RemoteCommand, SourceReply};
-use super::{programs, rsync, tail};
+use super::{history, programs, rsync, tail};
 use crate::error::IoContext;
 use listing::ServedTree;
 use std::fs::File;
@@ -95,6 +95,7 @@ fn session(mirror: Mirror) -> Result<()> {
         output: BufWriter::new(greet()?),
         began: None,
         failures: 0,
+        sends_marks: false,
     };
     while let Ok((request, hello)) = requests.recv_timeout(SILENCE) {
         if let Some(hello) = hello {
@@ -113,6 +114,7 @@ struct SourceSession {
     began: Option<u64>,
     /// The failed attempts at a final pass.
     failures: u32,
+    sends_marks: bool,
 }
 
 impl SourceSession {
@@ -125,6 +127,7 @@ impl SourceSession {
             tree.snapshots.offers_originals = version >= 5;
             tree.watcher.exclusions = Exclusions::new(&share.path, &hello.exclude);
         }
+        self.sends_marks = version >= 6;
         self.reply(&SourceReply::Version(version))
     }
 
@@ -180,6 +183,10 @@ impl SourceSession {
                     root.and_then(|root| tail::read(&root, &request).ok()),
                 ))?;
             }
+            PullRequest::Mark(index, mark) => {
+                // A full or read-only disk must not stop the copying. The standby repeats the request.
+                let _ = history::accept(&self.served(index)?, mark);
+            }
             PullRequest::Acknowledge => self.acknowledge()?,
             PullRequest::HandedOver { milliseconds } => {
                 if self.mirror.has(Fact::Source)
@@ -231,6 +238,12 @@ impl SourceSession {
         {
             std::thread::sleep(TICK);
             self.collect();
+        }
+        if self.sends_marks {
+            // The listing reports a directory that cannot be read.
+            let shares = self.mirror.shares.iter();
+            let marks = shares.map(|share| marker::read_mark(share).ok()).collect();
+            self.reply(&SourceReply::Marks(marks))?;
         }
         self.reply(&SourceReply::Standing(self.mirror.standing()))
     }

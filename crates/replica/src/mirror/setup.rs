@@ -215,8 +215,12 @@ fn copy(mirror: &Mirror, mut session: PullSession, peer: &Standing, kind: PassKi
         if share.get::<String>(Fact::Identity).as_ref() != Some(identity)
             || marker::open(share).is_err()
         {
+            let is_returning = marker::has_identity(share, identity)?;
             share.clear(Fact::Position)?;
             files::remove(&share.durable())?;
+            if is_returning {
+                share.set(Fact::Returning, "yes")?;
+            }
             marker::adopt(share, identity).map_err(|error| error.on_disk_of(&share.path))?;
         }
     }

@@ -45,6 +45,10 @@ pub enum Fact {
     /// The directory has nothing left from this node's time as the source. So a version that the
     /// peer never had was made on the standby.
     Reconciled,
+    /// The highest mark that both nodes have had. See [`super::history`].
+    Confirmed,
+    /// The directory was part of this mirror before the setup, as on a reinstalled node.
+    Returning,
     /// This node is active.
     Source,
     /// When `stop` asked for the final pass.
@@ -132,6 +136,8 @@ impl Share {
             Fact::PeerPosition => self.durable().join("peer-position"),
             Fact::Offered => self.durable().join("offered"),
             Fact::Reconciled => self.durable().join("reconciled"),
+            Fact::Confirmed => self.durable().join("confirmed"),
+            Fact::Returning => self.durable().join("returning"),
             Fact::Source => self.volatile().join("source"),
             Fact::Stopping => self.volatile().join("stopping"),
             Fact::Acknowledged => self.volatile().join("acknowledged"),

@@ -13,7 +13,7 @@ use std::path::Path;
 /// The first bytes from the forced command. They never change; see [`Hello`].
 pub const GREETING: &[u8; 17] = b"systole-mirror 1\n";
 /// The highest version of the messages that this program speaks.
-pub const VERSION: u32 = 5;
+pub const VERSION: u32 = 6;
 const MAX_MESSAGE: usize = 1 << 20;
 
 /// What the peer asks sshd to run. Directories are named by their keys, never by paths.
@@ -231,6 +231,8 @@ pub enum PullRequest {
     /// Version 5: the files of [`SourceReply::Originals`] have arrived. The reply is that for a
     /// snapshot, and they count only if it is [`SourceReply::ExactSnapshot`].
     ConfirmOriginals(usize),
+    /// Version 6: the standby's directory with this index has a new mark.
+    Mark(usize, u64),
 }
 
 /// Follows the standby's first request within its frame, where version 1 ignores it.
@@ -323,6 +325,8 @@ pub enum SourceReply {
     /// Version 5: answers a request for a snapshot that has no room. The file and these sidecars are
     /// at rest, and can be fetched from the tree.
     Originals(Vec<TreeEntry>),
+    /// Version 6: precedes each standing, with the mark of each directory that can be read.
+    Marks(Vec<Option<u64>>),
 }
 
 /// The directories above a mirrored one.

@@ -14,13 +14,15 @@ use super::plan::PassPlan;
 use super::release::{Delays, SafeToDiscard, Shortfall, early_links};
 use crate::error::IoContext;
 use crate::mirror::error::{MirrorError, Result};
+use crate::mirror::history::Marks;
 use crate::mirror::rsync::Transfer;
 use crate::mirror::state::{DURABLE, Fact, Share};
 use crate::mirror::tree::attributes::describe;
 use crate::mirror::tree::directory::{OpenDirectory, if_present};
 use crate::mirror::tree::flush::Unsynced;
 use crate::mirror::tree::ledger::{VersionLedger, fingerprint};
-use crate::mirror::tree::{marker::INCOMING, walk::walk, watch::TreeWatcher};
+use crate::mirror::tree::marker::{self, INCOMING};
+use crate::mirror::tree::{walk::walk, watch::TreeWatcher};
 use crate::mirror::wire::{Content, PullRequest, Scope, TreeEntry, TreePath};
 use rustix::fs::{Timespec, Timestamps, UTIME_OMIT};
 use std::collections::HashSet;
@@ -143,6 +145,8 @@ pub struct TreeMemory {
     pub delays: Delays,
     /// The bytes of old versions that were added since the budget was last enforced.
     pub kept: u64,
+    /// `None` if the source is too old to have marks.
+    pub marks: Option<Marks>,
 }
 
 /// The changes of one pass to one directory.
@@ -197,7 +201,8 @@ impl<'a> TreeUpdate<'a> {
             // This drops the spares of databases that are idle or gone.
             discard_incoming(self.root).context("remove", self.share.path.join(INCOMING))?;
         }
-        if !plan.is_empty() {
+        let has_changes = !plan.is_empty();
+        if has_changes {
             self.source.owners.save_orphans(self.share)?;
             let changed = self.change(&mut plan).and(self.share.clear(Fact::Pending));
             let discarded =
@@ -224,7 +229,19 @@ impl<'a> TreeUpdate<'a> {
             // Without the record, more is set aside than necessary.
             let _ = self.share.set(Fact::Reconciled, "yes");
         }
-        Ok(())
+        self.raise_marks(has_changes)
+    }
+
+    fn raise_marks(&self, has_changed: bool) -> Result<()> {
+        let Some(marks) = self.memory.marks else {
+            return Ok(());
+        };
+        let Some(mark) = marks.after_pass(has_changed, self.has_left_nothing()) else {
+            return Ok(());
+        };
+        marker::write_mark(self.share, mark)?;
+        let request = PullRequest::Mark(self.source.index, mark);
+        self.source.connection.sender.send(&request)
     }
 
     /// Whether every file that differed was replaced. A session begins with a full pass, and each
@@ -549,14 +566,14 @@ impl<'a> TreeUpdate<'a> {
         let is_disposable = old.path.name().as_bytes().starts_with(b"sess_")
             || matches!(old.content, Content::File { size: 0, .. })
             || self.source.exclusions.cover(&old.path);
-        if is_disposable
-            || self
-                .memory
-                .ledger
-                .contains(fingerprint(&old.path, &old.content))
-        {
+        let version = fingerprint(&old.path, &old.content);
+        if is_disposable {
             BackupKind::Replaced
-        } else if !self.share.has(Fact::Position) {
+        } else if self.memory.marks.is_some_and(Marks::is_source_restored) {
+            BackupKind::Aside
+        } else if self.memory.ledger.contains(version) {
+            BackupKind::Replaced
+        } else if !self.share.has(Fact::Position) && !self.share.has(Fact::Returning) {
             BackupKind::BeforeSetup
         } else if self.share.has(Fact::Reconciled) {
             BackupKind::Standby

@@ -31,8 +31,8 @@ const VERSIONS_PER_HOUR: u32 = 10;
 pub enum BackupKind {
     /// The source has changed or deleted it. Only these expire.
     Replaced,
-    /// The peer never had it, and the services may have written it. It is reported until the
-    /// administrator deletes it.
+    /// The peer never had it or has lost it, and the services may have written it. It is reported
+    /// until the administrator deletes it.
     Aside,
     /// It was written while this node was the standby, by a local job or by hand.
     Standby,

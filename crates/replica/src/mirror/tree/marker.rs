@@ -16,6 +16,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The name of the marker.
 pub const MARKER: &str = ".systole-mirror";
@@ -97,7 +98,7 @@ pub fn open(share: &Share) -> Result<OpenDirectory> {
         (Some(root), None)
             if is_in_use(&root, depth == share.path.iter().count()).context("read", path())? =>
         {
-            let _ = write(&root, &identity);
+            let _ = write(share, &root, &identity);
             Ok(root)
         }
         _ => Err(MirrorError::Emptied(path())),
@@ -128,7 +129,7 @@ pub fn adopt(share: &Share, identity: &str) -> Result<OpenDirectory> {
     let root = OpenDirectory::trusted("/").and_then(|root| share.path.iter().try_fold(root, enter));
     let root = root.context("create", &share.path)?;
     if find(&root, identity).is_none() {
-        write(&root, identity).context("write", share.path.join(MARKER))?;
+        write(share, &root, identity).context("write", share.path.join(MARKER))?;
     }
     let (depth, volume) = volume(&share.path)?;
     share.set(Fact::Path, share.path.display())?;
@@ -136,6 +137,32 @@ pub fn adopt(share: &Share, identity: &str) -> Result<OpenDirectory> {
     share.set(Fact::Volume, volume)?;
     share.set(Fact::Identity, identity)?;
     Ok(root)
+}
+
+/// Whether the directory has the marker of the mirror with this identity.
+pub fn has_identity(share: &Share, identity: &str) -> Result<bool> {
+    Ok(open_unchecked(share)?.is_some_and(|root| find(&root, identity).is_some()))
+}
+
+/// Returns the directory's mark. See [`crate::mirror::history`].
+pub fn read_mark(share: &Share) -> Result<u64> {
+    let metadata = open(share)?.file(MARKER).and_then(|file| file.metadata());
+    let seconds = metadata.context("read", share.path.join(MARKER))?.mtime();
+    Ok(u64::try_from(seconds).unwrap_or_default())
+}
+
+/// Changes the directory's mark durably.
+pub fn write_mark(share: &Share, mark: u64) -> Result<()> {
+    let written = open(share)?.file(MARKER).and_then(|file| {
+        set_mark(&file, mark)?;
+        file.sync_all()
+    });
+    Ok(written.context("write", share.path.join(MARKER))?)
+}
+
+fn set_mark(marker: &File, mark: u64) -> io::Result<()> {
+    let time = UNIX_EPOCH.checked_add(Duration::from_secs(mark));
+    marker.set_modified(time.ok_or(io::ErrorKind::InvalidInput)?)
 }
 
 /// Opens the marker, if it has this identity.
@@ -154,10 +181,14 @@ fn follow_owner(root: &OpenDirectory, marker: &File) -> io::Result<()> {
     std::os::unix::fs::fchown(marker, Some(wanted.uid()), Some(wanted.gid()))
 }
 
-fn write(root: &OpenDirectory, identity: &str) -> io::Result<()> {
+fn write(share: &Share, root: &OpenDirectory, identity: &str) -> io::Result<()> {
     if_present(std::fs::remove_file(root.at(MARKER)))?;
     let mut file = File::create_new(root.at(MARKER))?;
     writeln!(file, "{identity}")?;
+    // A deployment that deletes the marker is no restore.
+    if let Some(mark) = share.get(Fact::Confirmed) {
+        set_mark(&file, mark)?;
+    }
     // The marker works with any owner, and some file systems refuse a change.
     let _ = follow_owner(root, &file);
     file.sync_all()?;
