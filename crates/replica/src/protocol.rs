@@ -415,6 +415,13 @@ pub fn report_aside(path: &Path) {
     print(aside_line(path));
 }
 
+/// Tells the administrator that `setup` keeps the data of a reinstalled node.
+pub fn report_adoption(peer: &str) {
+    print(format_args!(
+        "Keeping this node's data, because {peer} is not the primary. The daemons will promote the newer copy."
+    ));
+}
+
 /// Reports how far a step is, at most once a second.
 #[derive(Debug)]
 pub struct StepProgress {

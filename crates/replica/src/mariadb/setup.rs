@@ -17,7 +17,7 @@ use super::{
 };
 use crate::account::as_root;
 use crate::files::{self, FileSnapshot};
-use crate::protocol::{VerbEnvironment, print};
+use crate::protocol::{self, VerbEnvironment, print};
 use crate::store::DataMarker;
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
@@ -178,6 +178,9 @@ fn convert(instance: &MariaInstance, request: &VerbEnvironment) -> Result<Option
         Err(Error::PeerUnreachable { .. }) if request.is_home => {
             return set_up_origin(instance, request).map(|()| None);
         }
+        Err(Error::PeerNotPrimary(_)) if instance.find_identity()?.is_some() => {
+            return adopt(instance, request).map(|()| None);
+        }
         peer => peer?,
     };
     install(instance, request)?;
@@ -205,6 +208,19 @@ fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
     // The file for a rejoin is in the same directory, and is checked when it is written.
     encryption::prepare_start()?;
     apparmor::require_visible(IncludedFile::Start, "report_user=systole")
+}
+
+/// Keeps the data that have survived a reinstallation. They may be newer than the peer's, and the daemons
+/// compare both before a promotion.
+fn adopt(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
+    protocol::report_adoption(&request.peer);
+    install(instance, request)?;
+    // The package has started the server without a binary log, and writable.
+    server::shut_down(instance, SLOW_STEP)?;
+    if instance.store().has(DataMarker::Replica)? {
+        server::ensure_running(instance, CrashRecovery::Commit)?;
+    }
+    Ok(())
 }
 
 /// Sets up the node that has the user's data. Its server stays writable until the daemon starts the

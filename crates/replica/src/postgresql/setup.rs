@@ -4,6 +4,7 @@ use super::access::{admission, certificate, passwords};
 use super::checks::{parameters, preflight};
 use super::cluster::PgCluster;
 use super::conf::quote;
+use super::control::ControlFile;
 use super::error::{Error, Result};
 use super::finding::PgFinding;
 use super::observation::ReplicationObservation;
@@ -156,6 +157,9 @@ fn first_setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
         }
     };
     match peer {
+        Some(peer) if !peer.is_primary && has_surviving_data(cluster, &peer)? => {
+            adopt(cluster, &peer)
+        }
         Some(peer) => set_up_replica(cluster, &peer, &snapshot),
         None => {
             snapshot.restore()?;
@@ -193,13 +197,35 @@ fn set_up_replica(cluster: &PgCluster, peer: &PeerServer, snapshot: &FileSnapsho
     } else {
         server::ensure_running(cluster, StartMode::HotStandby)?;
     }
+    copy_settings(cluster, peer);
+    Ok(())
+}
 
-    // The replica works without this, and the checks report each remaining difference.
+/// The node works without them, and the checks report each remaining difference.
+fn copy_settings(cluster: &PgCluster, peer: &PeerServer) {
     if let Err(error) = parameters::carry_over(cluster, &peer.session) {
         print(format_args!(
             "warning: cannot copy the primary's settings: {error}"
         ));
     }
+}
+
+/// Whether the local data were under Systole, and belong to the peer's database.
+fn has_surviving_data(cluster: &PgCluster, peer: &PeerServer) -> Result<bool> {
+    if !files::exists(cluster.standby_signal())? || !cluster.has_complete_data()? {
+        return Ok(false);
+    }
+    Ok(ControlFile::read(cluster)?.identity == peer.identity)
+}
+
+/// Keeps the data that have survived a reinstallation. They may be newer than the peer's, and the daemons
+/// compare both before a promotion.
+fn adopt(cluster: &PgCluster, peer: &PeerServer) -> Result<()> {
+    protocol::report_adoption(&peer.name);
+    write_settings(cluster)?;
+    server::shut_down(cluster, CLEAN_SHUTDOWN)?;
+    server::ensure_running(cluster, StartMode::HotStandby)?;
+    copy_settings(cluster, peer);
     Ok(())
 }
 
