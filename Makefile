@@ -21,7 +21,7 @@ PROGRAMS = --package systole --package systoled
 PROGRAM = $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole)
 
 # The parts of make test-long.
-LONG_CHECKS = test-extended test-first-run advisories fuzz-replay arm test-deb upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-rented release test-release test-arm \
+LONG_CHECKS = test-extended test-first-run advisories fuzz-replay arm test-deb upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-rented test-accidents release test-release test-arm \
 	test-power-cuts chaos chaos-data chaos-site chaos-compose stalls interop test-keepalived soak sim sim-supervisor mutants fuzz \
 	$(if $(wildcard /sys/fs/cgroup/cpu/cpu.rt_runtime_us),test-cgroup-v1)
 
@@ -115,7 +115,7 @@ uninstall: ## stop the daemon and undo make install; the configuration is kept
 	packaging/install.sh uninstall
 
 ## Development
-.PHONY: test-in-root test-full test-volume-power-cut test-rented test-long coverage bless pictures recording release
+.PHONY: test-in-root test-full test-volume-power-cut test-rented test-accidents test-long coverage bless pictures recording release
 
 # The host compiles, because it could not run programs that were linked against a newer C library.
 test-in-root: setup-test-release ## run make test with its set-up in a minimal Debian 13 root, with this machine's build
@@ -132,6 +132,9 @@ test-volume-power-cut: setup-volume ## cut the power of a node with a replicated
 	$(SUDO) scripts/volume/scenarios.py $${CARGO_TARGET_DIR:-target}/debug power_cut
 
 test-rented: setup-test-full ## type the guide "Two rented servers" on routed nodes, and behind NAT
+	$(RUN_TESTS)
+
+test-accidents: setup-test-full ## restore, reinstall and lose the state of a node under each driver, and look for every confirmed write
 	$(RUN_TESTS)
 
 test-long: ## run every check that .ci/run leaves out, or resume that (hours; fewer: LONG_CHECKS="test-deb test-drbd")

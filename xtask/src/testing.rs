@@ -26,6 +26,8 @@ use tiers::Tier;
 const FULL: &str = "test-full";
 /// The make target that repeats those tests with all releases, and adds its own.
 const UPGRADE: &str = "upgrade";
+/// The make target whose many tests mostly wait, and so run side by side.
+const ACCIDENTS: &str = "test-accidents";
 
 /// Runs the tests of the make target in `arguments[0]`. The remaining arguments, such as `sudo`,
 /// prefix each test program.
@@ -44,6 +46,7 @@ pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
         FULL => run_full_tier(root, &launcher.with(every_seed))?,
         "test-extended" => run_tier(root, &launcher.with(every_seed), Tier::Extended)?,
         UPGRADE => run_with_releases(root, launcher, &released()?, &[FULL, UPGRADE])?,
+        ACCIDENTS => run_marked(root, &launcher, &[ACCIDENTS])?,
         _ => run_long_tests(&build::all(root)?, &launcher, target)?,
     };
     ensure!(!outcome.is_empty(), "no test belongs to `make {target}`");
@@ -112,8 +115,7 @@ fn released() -> Result<Vec<String>> {
     Ok(commits.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Builds these commits, and runs the tests that are marked `#[ignore = "make TARGET"]` for one of
-/// `targets`, side by side.
+/// Builds these commits, and runs the tests of `targets` with them.
 fn run_with_releases(
     root: &Path,
     launcher: Launcher,
@@ -126,7 +128,11 @@ fn run_with_releases(
     }
     let programs = std::env::join_paths(programs)?;
     let launcher = launcher.with(("SYSTOLE_RELEASED", programs.to_string_lossy().into_owned()));
+    run_marked(root, &launcher, targets)
+}
 
+/// Runs the tests that are marked `#[ignore = "make TARGET"]` for one of `targets`, side by side.
+fn run_marked(root: &Path, launcher: &Launcher, targets: &[&str]) -> Result<TestResults> {
     let mut outcome = TestResults::default();
     for program in build::all(root)? {
         outcome.add(launcher.run_together(&program, &program.ignored_for(targets)?)?);

@@ -85,7 +85,7 @@ const PURGE_HEARTBEAT: &str =
     "dpkg --purge heartbeat; rm -rf /etc/ha.d /etc/heartbeat /var/lib/heartbeat";
 /// Installs the package's files and runs its hook. dpkg would take a third of a database test's
 /// processor time, mostly to read its own database.
-const UNPACK: &str = "set -e; rm -rf /etc/ha.d /etc/heartbeat /var/lib/heartbeat; cd /srv
+pub const UNPACK: &str = "set -e; rm -rf /etc/ha.d /etc/heartbeat /var/lib/heartbeat; cd /srv
     dpkg-deb --fsys-tarfile systole.deb | tar --extract --keep-directory-symlink --no-overwrite-dir -C /
     dpkg-deb --control systole.deb hooks; hooks/postinst configure";
 

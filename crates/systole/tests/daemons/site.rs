@@ -1,6 +1,7 @@
 //! A whole web site under systemd: Debian's WordPress, Apache and MariaDB, set up as
 //! docs/php-site.md describes.
 
+mod accidents;
 mod audit;
 mod chaos;
 mod compose;

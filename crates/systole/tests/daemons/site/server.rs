@@ -85,6 +85,17 @@ impl Server {
         self.sh("ip route add default via 192.168.1.100");
     }
 
+    /// Makes its switch port pass or drop all frames. The carrier stays up.
+    pub fn connect(&self, network: &Lab, connected: bool) {
+        let bridge = if connected { "master br0" } else { "nomaster" };
+        let command = format!("ip link set {} {bridge}", self.port());
+        network
+            .on_switch(&["sh", "-c", &command])
+            .unwrap()
+            .ok(&command)
+            .unwrap();
+    }
+
     pub fn freeze(&self, frozen: bool) {
         std::fs::write(
             self.machine().cgroup.join("cgroup.freeze"),

@@ -164,15 +164,8 @@ impl Deployment {
         self.servers[number].sh("systemctl start --no-block multi-user.target");
     }
 
-    /// Makes a machine's switch port pass or drop all frames. The carrier stays up.
     pub fn connect(&self, number: usize, connected: bool) {
-        let bridge = if connected { "master br0" } else { "nomaster" };
-        let command = format!("ip link set {} {bridge}", self.servers[number].port());
-        self.network
-            .on_switch(&["sh", "-c", &command])
-            .unwrap()
-            .ok(&command)
-            .unwrap();
+        self.servers[number].connect(&self.network, connected);
     }
 
     pub fn client(&self) -> &TwinClient {
