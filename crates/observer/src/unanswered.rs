@@ -34,15 +34,15 @@ impl Observer {
             MonitorReport::Began => checks.clear(),
             MonitorReport::Answered { member } => _ = checks.remove(&member),
             MonitorReport::Unanswered { member, length } => {
-                let began = self.now - length;
-                let first = checks.entry(member).or_insert(began);
-                *first = began.min(*first);
+                let began_ms = self.wall_ms.saturating_sub(ms(length));
+                let first_ms = checks.entry(member).or_insert(began_ms);
+                *first_ms = began_ms.min(*first_ms);
             }
             MonitorReport::Failed { member } => {
-                let first = checks.values().min().copied();
+                let first_ms = checks.values().min().copied();
                 checks.remove(&member);
-                if let Some(first) = first {
-                    self.report_unanswered(id, ms(self.now.since(first)));
+                if let Some(first_ms) = first_ms {
+                    self.report_unanswered(id, self.wall_ms.saturating_sub(first_ms));
                 }
             }
         }

@@ -49,8 +49,9 @@ pub(crate) struct ProfileEvidence {
     pub certificates: Vec<CertificateExpiry>,
     /// When this node began the first of its requests that have failed, or are still waiting.
     pub unanswered_since: Option<Moment>,
-    /// The same for the health checks of each member, by its index.
-    pub unanswered_checks: BTreeMap<usize, Moment>,
+    /// The same for the health checks and commits of each member, by its index. These times are in milliseconds
+    /// since 1970, because a stall can be older than this process.
+    pub unanswered_checks: BTreeMap<usize, u64>,
 }
 
 impl ProfileEvidence {

@@ -196,11 +196,11 @@ fn failed_service_is_reported_since_the_first_unanswered_check_of_its_group() {
         (Answered { member: 0 }, vec![page], 2_000),
     ] {
         let mut pair = Pair::serving();
-        pair.run(10);
-        pair.nodes[ALPHA].record_monitoring(group_id(), Unanswered { member: 1, length });
-        pair.run(20);
-
         let active = &mut pair.nodes[ALPHA];
+        active.set_time(active.now, 100_000);
+        active.record_monitoring(group_id(), Unanswered { member: 1, length });
+
+        active.set_time(active.now, 120_000);
         active.facts.listeners.extend([name("beta")]);
         active.record_monitoring(group_id(), meanwhile);
         active.record_spot_check(group_id(), &pages);
