@@ -12,6 +12,9 @@ use tokio::sync::mpsc;
 const RECORD_BYTES: usize = 1 << 14;
 /// How many answers can wait for one sync.
 const HELD_ANSWERS: usize = 1024;
+/// A connection ends after this many answers. At 2^24 records, rustls would renew the keys in mid-stream, and
+/// the two threads of the primary that share the connection have no lock for that.
+const ANSWERS_MAX: usize = (1 << 24) - (1 << 16);
 
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +48,7 @@ pub async fn forward(
             collect(from_replica, sender).await;
             Ok(())
         };
-        tokio::try_join!(collected, release(held, to_primary, sync))
+        tokio::try_join!(collected, release(held, to_primary, sync, ANSWERS_MAX))
     };
     tokio::select! {
         result = events => drop(result?),
@@ -64,13 +67,16 @@ async fn collect(mut replica: impl AsyncRead + Unpin, held: mpsc::Sender<Vec<u8>
     }
 }
 
-/// Sends each answer after a sync that has begun later than the answer was read.
+/// Sends each answer after a sync that has begun later than the answer was read. Ends the connection once
+/// it has sent `limit` answers.
 async fn release(
     mut held: mpsc::Receiver<Vec<u8>>,
     mut primary: impl AsyncWrite + Unpin,
     mut sync: impl FnMut() -> Result<(), SystemError> + Send + 'static,
+    limit: usize,
 ) -> Result<(), GateError> {
     let mut answers = Vec::new();
+    let mut sent = 0;
     while held.recv_many(&mut answers, HELD_ANSWERS).await > 0 {
         sync = tokio::task::spawn_blocking(move || sync().map(|()| sync))
             .await
@@ -78,10 +84,15 @@ async fn release(
             .map_err(GateError::Unsynced)?;
 
         // One write makes one TLS record. See `records.rs`.
+        sent += answers.len();
         for answer in answers.drain(..) {
             primary.write_all(&answer).await?;
         }
         primary.flush().await?;
+
+        if sent >= limit {
+            return Err(io::Error::from(io::ErrorKind::ConnectionAborted).into());
+        }
     }
     Ok(())
 }
@@ -149,6 +160,22 @@ mod tests {
         gate.results.send(Ok(())).unwrap();
         gate.began.recv().await.unwrap();
         assert_eq!(gate.fail().await, "a");
+    }
+
+    #[tokio::test]
+    async fn a_connection_ends_at_its_limit_after_the_answers_that_it_holds() {
+        for (limit, has_ended) in [(2, true), (3, false)] {
+            let (sender, held) = mpsc::channel(HELD_ANSWERS);
+            for answer in [b"a", b"b"] {
+                sender.send(answer.to_vec()).await.unwrap();
+            }
+            drop(sender);
+
+            let mut received = Vec::new();
+            let result = release(held, &mut received, || Ok(()), limit).await;
+            assert_eq!(matches!(result, Err(GateError::Connection(_))), has_ended);
+            assert_eq!(received, b"ab");
+        }
     }
 
     #[tokio::test]
