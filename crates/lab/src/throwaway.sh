@@ -69,6 +69,11 @@ for unit in journald.service journald.socket journald-dev-log.socket journald-au
     # A test may bring its own.
     [ -e "$1/root/etc/systemd/system/systemd-$unit" ] || ln -sf /dev/null $root/etc/systemd/system/systemd-$unit
 done
+# These have nothing to do in a container, but would run at every daemon-reload.
+mkdir -p $root/etc/systemd/system-generators
+for generator in cryptsetup debug getty gpt-auto hibernate-resume integritysetup rc-local run system-update veritysetup; do
+    ln -sf /dev/null $root/etc/systemd/system-generators/systemd-$generator-generator
+done
 echo throwaway > $root/etc/hostname
 hostname throwaway
 cd $root
