@@ -103,7 +103,7 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
     own_writes::announce_harmless(instance, &mut session).unwrap_or_else(protocol::print);
     session.execute(&format!("SET GLOBAL gtid_domain_id = {identity}"))?;
     if observation.variables.text("read_only") != "0" && !observation.commits_wait {
-        period::begin(&mut session, was_replica)?;
+        period::begin(instance, &mut session, was_replica)?;
         // A session keeps the GTID domain and the server ID with which it began.
         session.disconnect_clients()?;
     }
@@ -185,7 +185,8 @@ pub fn alone(instance: &MariaInstance) -> Result<()> {
 pub fn both(instance: &MariaInstance) -> Result<()> {
     let mut session = primary_session(instance)?;
     catch_up::await_near(instance, &mut session)?;
-    make_commits_wait(&mut session)
+    make_commits_wait(&mut session)?;
+    period::forget(instance)
 }
 
 fn make_commits_wait(session: &mut MariaSession) -> Result<()> {

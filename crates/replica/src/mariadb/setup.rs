@@ -13,7 +13,8 @@ use super::server::{self, CrashRecovery, SLOW_STEP};
 use super::session::{MariaSession, QUERY_TIMEOUT};
 use super::settings::{self, DROP_IN, INSTANCE_FILE, NAME_SERVICES, OPTION_FILE, ServerOptions};
 use super::{
-    access, admission, apparmor, binlog, certificate, encryption, gate, inherit, primary, trust,
+    access, admission, apparmor, binlog, certificate, encryption, gate, inherit, period, primary,
+    trust,
 };
 use crate::account::as_root;
 use crate::files::{self, FileSnapshot};
@@ -319,6 +320,7 @@ pub fn remove(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
     RuntimeFlag::clear_role()?;
     verify::forget(instance)?;
     own_writes::forget(instance)?;
+    period::forget(instance)?;
     gate::stop(instance)?;
     files::remove(&trust::anchor_file(instance))?;
     store.clear(&DataMarker::ALL)?;

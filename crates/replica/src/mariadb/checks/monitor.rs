@@ -9,7 +9,7 @@ use crate::mariadb::observation::{ServerObservation, Upstream};
 use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::recovery::{position_table, relay, watermark};
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
-use crate::mariadb::{encryption, events, gate, password, server, settings, trust, upkeep};
+use crate::mariadb::{encryption, events, gate, password, period, server, settings, trust, upkeep};
 use crate::protocol::{self, DriverReport, DriverSyncState, VerbEnvironment};
 use crate::store::DataMarker;
 use crate::wait;
@@ -20,8 +20,6 @@ const WATCH: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(500);
 /// Less free space than this is reported.
 const LOW_BYTES: u64 = 64 << 20;
-/// MariaDB has no timelines: a promotion continues the sequence numbers.
-const TIMELINE: u32 = 1;
 
 /// What the caller of an observation allows.
 #[derive(Debug, Clone, Copy, Default)]
@@ -125,7 +123,8 @@ pub fn fit(
             .is_some_and(|it| matches!(receives_commits(instance, identity, it), Ok(true)));
         if !advances {
             let history = relay::history(instance, session.as_mut())?;
-            report.position = Some((TIMELINE, history.sequence(identity)));
+            let timeline = period::timeline(instance, &history, identity)?;
+            report.position = Some((timeline, history.sequence(identity)));
         }
     }
     match observed {

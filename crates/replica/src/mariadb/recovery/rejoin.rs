@@ -18,7 +18,7 @@ use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::server::{self, CrashRecovery};
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT};
 use crate::mariadb::settings::{self, DURABLE, STANDBY};
-use crate::mariadb::{certificate, encryption, events, gate, password, primary};
+use crate::mariadb::{certificate, encryption, events, gate, password, period, primary};
 use crate::protocol::{self, VerbEnvironment};
 use crate::store::DataMarker;
 use crate::wait::Deadline;
@@ -287,6 +287,7 @@ pub fn follow(instance: &MariaInstance, peer: &mut MariaPeer) -> Result<()> {
     session.apply(&DURABLE)?;
     relay::prepare_appliers(&mut session)?;
     watermark::clear()?;
+    period::forget(instance)?;
     IncludedFile::Origin.remove()?;
     instance
         .store()

@@ -34,6 +34,8 @@ enum Peer {
     Up,
     Off,
     CutOff,
+    /// It is off until both nodes boot together, so that they compare their data.
+    OffUntilReboot,
 }
 
 struct Case {
@@ -67,7 +69,8 @@ fn play(store: Store, accident: Accident, role: Role, peer: Peer) {
     };
     case.shop.wait_for_orders();
     case.shop.take_snapshot(victim, accident.restored_parts());
-    case.shop.wait_for_orders();
+    // The peer's log stays the longer one, even after the restored node has served for a moment.
+    case.shop.wait_for_many_orders();
     case.shop.site.wait_until_fine();
     assert_eq!(case.shop.site.active(), 0);
 
@@ -115,7 +118,7 @@ impl Case {
     fn remove_peer(&mut self) {
         match self.peer {
             Peer::Up => {}
-            Peer::Off => self.shop.site.power_cut(self.other),
+            Peer::Off | Peer::OffUntilReboot => self.shop.site.power_cut(self.other),
             Peer::CutOff => self.connect_peer(false),
         }
     }
@@ -161,6 +164,12 @@ impl Case {
             Peer::Up => {}
             Peer::Off => self.shop.site.boot(self.other, |_| {}),
             Peer::CutOff => self.connect_peer(true),
+            Peer::OffUntilReboot => {
+                self.shop.site.power_cut(self.victim);
+                for node in [self.other, self.victim] {
+                    self.shop.site.boot(node, |_| {});
+                }
+            }
         }
 
         if self.accident == Accident::Reinstalled {

@@ -183,6 +183,14 @@ impl Shop {
         wait("new orders", || self.has_sold_since(now));
     }
 
+    #[track_caller]
+    pub fn wait_for_many_orders(&self) {
+        let now = Order::now();
+        wait("many orders", || {
+            self.confirmed().range(now..).count() >= 20
+        });
+    }
+
     /// Waits until a standby that is in sync has the orders confirmed so far. Returns a bound above them.
     pub fn wait_until_replicated(&self) -> Order {
         let Order(newest) = self.confirmed().pop_last().unwrap();

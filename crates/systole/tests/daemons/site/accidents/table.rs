@@ -1,7 +1,7 @@
 //! The cases: a merge runs one for each accident, and `make test-accidents` all.
 
 use super::Accident::{BothRestored, DataRestored, Reinstalled, StateLost, StateRestored};
-use super::Peer::{CutOff, Off, Up};
+use super::Peer::{CutOff, Off, OffUntilReboot, Up};
 use super::Role::{Primary, Standby};
 use super::Store::{MariaDb, Mirror, PostgreSql};
 use super::play;
@@ -18,7 +18,7 @@ fn restored_state_does_not_promote_a_stale_standby() {
 
 #[test]
 fn restored_primary_loses_nothing_that_it_confirms_afterwards() {
-    play(MariaDb, BothRestored, Primary, Off);
+    play(MariaDb, BothRestored, Primary, OffUntilReboot);
 }
 
 #[test]
@@ -78,6 +78,13 @@ macro_rules! table {
             row!(both_restored, $store, BothRestored);
             row!(state_lost, $store, StateLost);
             row!(reinstalled, $store, Reinstalled);
+            case!(
+                restored_primary_reboots,
+                $store,
+                BothRestored,
+                Primary,
+                OffUntilReboot
+            );
         }
     };
 }
