@@ -184,8 +184,10 @@ impl SourceSession {
                 ))?;
             }
             PullRequest::Mark(index, mark) => {
-                // A full or read-only disk must not stop the copying. The standby repeats the request.
-                let _ = history::accept(&self.served(index)?, mark);
+                // Neither a full disk nor a stop during the pass may end the session. The next pass sends another mark.
+                if let Ok(share) = self.served(index) {
+                    let _ = history::accept(&share, mark);
+                }
             }
             PullRequest::Acknowledge => self.acknowledge()?,
             PullRequest::HandedOver { milliseconds } => {
