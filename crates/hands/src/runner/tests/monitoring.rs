@@ -104,19 +104,19 @@ fn time_of_the_failed_checks_is_reported_before_the_failure() {
         let mut fixture = ExecutorFixture::new(vec![vec![web]], &default_options());
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
 
-        let mut unanswered = None;
+        let mut first_began = None;
         loop {
             match fixture.reports.recv().await.unwrap() {
                 TaskReport::Monitored(_, MonitorReport::Failed { member: 0 }) => break,
-                TaskReport::Monitored(_, MonitorReport::Answered { .. }) => unanswered = None,
+                TaskReport::Monitored(_, MonitorReport::Answered { .. }) => first_began = None,
                 TaskReport::Monitored(_, MonitorReport::Unanswered { member: 0, length }) => {
-                    unanswered = Some(length)
+                    first_began.get_or_insert(std::time::Instant::now() - length);
                 }
                 TaskReport::Input(Input::ResourceFailed { why, .. }) => panic!("no time: {why}"),
                 _ => {}
             }
         }
-        assert!(unanswered >= Some(Duration::from_millis(200)));
+        assert!(first_began.unwrap().elapsed() >= Duration::from_millis(400));
         assert!(fixture.executor.release_everything().await);
     });
 }
