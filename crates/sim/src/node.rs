@@ -10,6 +10,7 @@ pub(crate) mod moves;
 pub(crate) mod observer;
 mod services;
 
+use crate::actions::PendingWrite;
 use crate::clock::DriftingClock;
 use crate::network::environment::NodeEnvironment;
 use crate::network::frame::InFlightFrame;
@@ -128,6 +129,8 @@ pub struct SimNode {
     pub(crate) freeze_ended_at: Option<u64>,
     /// The number of disk writes in progress.
     pub(crate) pending_writes: u32,
+    /// The latest write of each file whose content can go back.
+    pub(crate) newest_writes: Vec<PendingWrite>,
     /// A new generation is waiting for the next hands process to persist it.
     pub(crate) generation_unsaved: bool,
     pub(crate) disk_faults: DiskFaultCounts,

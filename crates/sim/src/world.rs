@@ -260,6 +260,7 @@ impl SimWorld {
             thawed_at: None,
             freeze_ended_at: None,
             pending_writes: 0,
+            newest_writes: Vec::new(),
             generation_unsaved: false,
             disk_faults: DiskFaultCounts::default(),
             wrong_key: 0,

@@ -5,6 +5,7 @@ use crate::clock::{MS, SECOND};
 use crate::node::{DiskFaultCounts, SimDisk};
 use crate::world::{ScheduledEvent, SimWorld};
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 use systole_types::grant::GrantRecord;
 use systole_types::overrides::OverrideSet;
 use systole_types::{Generation, GroupId, Input, NodeName, QuorumRecord, Sequence};
@@ -15,7 +16,7 @@ const WRITE_NS: u64 = 3 * MS;
 const RETRY_NS: u64 = 30 * SECOND;
 
 /// A value that is being written to disk.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PendingWrite {
     Own(Generation),
     Rule(QuorumRecord),
@@ -24,19 +25,37 @@ pub(crate) enum PendingWrite {
     Peer(NodeName, (Generation, Sequence, BTreeSet<GroupId>)),
 }
 
+impl PendingWrite {
+    /// Returns whether a later write makes this one obsolete. The counters never go back anyway.
+    fn is_replaceable(&self) -> bool {
+        !matches!(self, PendingWrite::Own(_) | PendingWrite::Peer(..))
+    }
+
+    fn is_of_same_file(&self, other: &PendingWrite) -> bool {
+        discriminant(self) == discriminant(other)
+    }
+}
+
 impl SimWorld {
     /// Starts a write. If the power fails or the hands process dies first, the old content remains.
     pub(crate) fn begin_write(&mut self, index: usize, write: PendingWrite) {
         let node = &self.nodes[index];
         if node.hands_up {
             let hands_incarnation = node.hands_incarnation;
-            self.nodes[index].pending_writes += 1;
+            let node = &mut self.nodes[index];
+            node.pending_writes += 1;
+            if write.is_replaceable() {
+                node.newest_writes
+                    .retain(|earlier| !write.is_of_same_file(earlier));
+                node.newest_writes.push(write.clone());
+            }
             self.push(
                 self.now + WRITE_NS,
                 ScheduledEvent::WriteEnds {
                     node: index,
                     hands_life: hands_incarnation,
                     kept: write,
+                    is_retry: false,
                 },
             );
         } else if matches!(write, PendingWrite::Own(_)) {
@@ -50,11 +69,19 @@ impl SimWorld {
         index: usize,
         hands_incarnation: u64,
         write: PendingWrite,
+        is_retry: bool,
     ) {
         let node = &mut self.nodes[index];
         if node.hands_incarnation != hands_incarnation {
             return;
         }
+        // The daemon retries only the newest content of a file.
+        let is_newer = |newest: &PendingWrite| newest.is_of_same_file(&write) && *newest != write;
+        if is_retry && node.newest_writes.iter().any(is_newer) {
+            node.pending_writes = node.pending_writes.saturating_sub(1);
+            return;
+        }
+
         let faults = &mut node.disk_faults;
         let fails = faults.full > 0 || faults.unreadable > 0 || faults.sync_fails > 0;
         if fails || faults.hangs > 0 {
@@ -74,6 +101,7 @@ impl SimWorld {
                     node: index,
                     hands_life: hands_incarnation,
                     kept: write,
+                    is_retry: true,
                 },
             );
         }

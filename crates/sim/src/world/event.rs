@@ -120,6 +120,7 @@ pub(crate) enum ScheduledEvent {
         node: usize,
         hands_life: u64,
         kept: PendingWrite,
+        is_retry: bool,
     },
     Replayed {
         to: usize,

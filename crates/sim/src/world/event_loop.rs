@@ -293,7 +293,8 @@ impl SimWorld {
                 node,
                 hands_life: hands_incarnation,
                 kept: write,
-            } => self.finish_write(node, hands_incarnation, write),
+                is_retry,
+            } => self.finish_write(node, hands_incarnation, write, is_retry),
             ScheduledEvent::Replayed { to } => self.replay(to, false),
             ScheduledEvent::Fails { node, group, job } => self.service_may_fail(node, group, job),
             ScheduledEvent::FailureDetected {
