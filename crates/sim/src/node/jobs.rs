@@ -42,6 +42,7 @@ impl SimWorld {
                 self.promote(index, group);
             }
         }
+        self.note_lost_start(index, group, job.kind);
         self.stops += u64::from(matches!(
             job.kind,
             JobKind::Stop | JobKind::Yield | JobKind::Withdraw

@@ -105,6 +105,8 @@ pub(crate) struct NodeObservations {
     /// `on_follower_since` records since when a group has stayed here although a peer is the
     /// leader.
     pub(super) leader_checks: BTreeMap<GroupId, LeaderState>,
+    /// The groups whose start was sent to a hands process that had died.
+    pub(super) lost_starts: BTreeSet<usize>,
     pub(super) on_follower_since: BTreeMap<usize, u64>,
     /// The node's running time at the last reply from each ping node.
     pub(super) pinged: BTreeMap<usize, u64>,

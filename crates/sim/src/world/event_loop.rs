@@ -499,8 +499,7 @@ impl SimWorld {
         let had_it = self.has_own_group(index, group);
         if !had_it {
             self.count_takeover(index);
-            self.check_led_start(index, group);
-            self.verify_needs_at_start(index, group);
+            self.check_start_conditions(index, group);
         }
         // The operator's word also covers a failed stop of which nothing is left.
         for other in (0..self.nodes.len()).filter(|it| *it != index && !others.contains(it)) {

@@ -5,7 +5,7 @@ use crate::clock::{MS, SECOND};
 use crate::oracle::Invariant;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_types::{GroupId, Input, LeaderState};
+use systole_types::{GroupId, Input, JobKind, LeaderState};
 
 impl SimWorld {
     /// Records the result if `input` tells the node's core where an application's leader is.
@@ -34,9 +34,27 @@ impl SimWorld {
         !self.plan.groups()[group].follows || self.reported_lead(index, group) == LeaderState::Here
     }
 
+    /// Records whether a start is lost because no hands process is running.
+    pub(crate) fn note_lost_start(&mut self, index: usize, group: usize, kind: JobKind) {
+        let lost_starts = &mut self.oracle.observations[index].lost_starts;
+        if kind == JobKind::Start && !self.nodes[index].hands_up {
+            lost_starts.insert(group);
+        } else if kind != JobKind::Inspect {
+            lost_starts.remove(&group);
+        }
+    }
+
+    /// Checks the leader and the `needs=` checks at a start. A lost one was checked when it was decided.
+    pub(crate) fn check_start_conditions(&mut self, index: usize, group: usize) {
+        if !self.oracle.observations[index].lost_starts.contains(&group) {
+            self.check_led_start(index, group);
+            self.verify_needs_at_start(index, group);
+        }
+    }
+
     /// Checks that a node starts a `follow=` group only if it was reported to be the application's
     /// leader.
-    pub(crate) fn check_led_start(&mut self, index: usize, group: usize) {
+    fn check_led_start(&mut self, index: usize, group: usize) {
         self.oracle.applied.count_if(
             Invariant::W4,
             self.plan.groups()[group].follows || self.plan.groups()[group].has_checks,
