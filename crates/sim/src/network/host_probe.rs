@@ -9,6 +9,7 @@ use crate::random::SeededRandom;
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
 
+use systole_types::fastdead::PROBE_PAUSE;
 use systole_types::status::TimeoutReason;
 use systole_types::{
     GroupDecision, GroupId, HostCheckResult, HostProbeProtocol, HostProbeSchedule, Input, LinkName,
@@ -238,6 +239,10 @@ impl SimWorld {
             let arrives = self.now + 2 * host_probe.random.below(self.conditions.delay_ms * MS + 1);
             if !lost && let Some(protocol) = protocol {
                 host_probe.replies_in_flight.push((arrives, protocol));
+                if arrives - self.now > nanos(PROBE_PAUSE) {
+                    let late_reply_at = &mut self.nodes[index].environment.late_reply_at;
+                    *late_reply_at = Some(arrives).max(*late_reply_at);
+                }
             }
         }
     }

@@ -13,6 +13,9 @@ use systole_types::{QuorumRule, ThirdVoter};
 
 /// The time to notice unanswered pings, and then to get a reply over the slowest serial link.
 const SERIAL_REPLY_NS: u64 = 2 * SECOND;
+/// The time from the arrival of a host probe's reply until a node that is cut off has withdrawn its
+/// addresses: the reply may wait for the next probe, after which four must fail and no voter answer.
+const LATE_REPLY_NS: u64 = 600 * MS;
 
 impl SimWorld {
     /// Returns the quorum mode that a node uses, or would use at its next start.
@@ -36,6 +39,7 @@ impl SimWorld {
         let excused = self.plan.third_voter().is_some()
             && (self.is_misled()
                 || self.could_not_release(index, other, group)
+                || self.has_late_probe_reply(other, group)
                 || self.has_missed_maintenance_end(other, group));
         // The holder of a write grant needs no lease, so an operator who overrides the grant can
         // cause a split brain.
@@ -70,6 +74,14 @@ impl SimWorld {
         ends.any(|(node, at)| {
             node != index && self.oracle.last_received_sent_at(index, node) < Some(at)
         })
+    }
+
+    /// Returns whether a delayed reply to its host probe may still hide a partition from the node. Only
+    /// a group without data fails over that early.
+    pub(super) fn has_late_probe_reply(&self, index: usize, group: usize) -> bool {
+        let late_reply_at = self.nodes[index].environment.late_reply_at;
+        !self.plan.groups()[group].has_data
+            && late_reply_at.is_some_and(|at| self.now < at + LATE_REPLY_NS)
     }
 
     pub(crate) fn acts_as_pair(&self, index: usize) -> bool {
