@@ -88,7 +88,8 @@ impl QuorumState {
         };
         let fresh = peer.contact.last == Some(cx.clock.now)
             && peer.incarnation.proof.given
-            && !peer.incarnation.lags;
+            && !peer.incarnation.lags
+            && !has_voted_us_out(cx, peer);
         let announced = peer.vote(cx.settings).and_then(|vote| vote.store);
         self.store.excludes_peer &= self.exclusion_request(cx).is_some();
         if fresh && let Some(newest) = announced {
@@ -295,4 +296,16 @@ impl QuorumState {
         cx.settings.rules.include(Rules::LateEvidence)
             && peer.is_some_and(|peer| peer.links.is_serial_only())
     }
+}
+
+/// Whether the peer has lost this node, and relies on its exclusion. After a pause that has stopped
+/// this node's clock, the peer's last acknowledgement still looks recent.
+fn has_voted_us_out(cx: RuleContext<'_>, peer: &Peer) -> bool {
+    let Some(vote) = peer.vote(cx.settings) else {
+        return false;
+    };
+
+    let me = cx.node_index(&cx.settings.me);
+    let is_against_us = vote.exclusion_request.is_some_and(|it| it.against == me);
+    is_against_us && vote.misses(me) && cx.settings.rules.include(Rules::LateEvidence)
 }
