@@ -1,14 +1,15 @@
 //! Connects the incident tracker with the rest of the observer's evidence.
 
 use crate::Observer;
+use crate::checks::{CheckOutcome, CheckResult};
 use crate::incidents::incident::Incident;
 use crate::incidents::outage::{ClientAnswer, server};
 use crate::incidents::tracker::{DueReports, IncidentTracker};
 use crate::incidents::{InterruptionKind, ReportedEvent, ServiceInterruption};
 use crate::saved::SavedIncidents;
 use std::collections::BTreeSet;
-use systole_protocol::RunEvidence;
 use systole_protocol::health::{StatusProblem, VerdictInput, verdict};
+use systole_protocol::{FindingKey, RunEvidence};
 use systole_types::api::cause::{GroupCause, StopCause};
 use systole_types::api::output::GroupChange;
 use systole_types::{ClusterStatus, Event, GroupId};
@@ -106,6 +107,12 @@ impl Observer {
             self.save_incidents();
         }
         self.incidents.take_due()
+    }
+
+    /// Records a delivery to a receiver, or its probe. A single failure may be transient, and is not reported.
+    pub fn record_delivery(&mut self, about: FindingKey, result: Result<(), String>) {
+        let outcome = result.map_or_else(CheckOutcome::Warning, |()| CheckOutcome::Passed);
+        self.record_checks(None, vec![CheckResult { about, outcome }]);
     }
 
     /// Reports what cannot wait for the next daemon, and saves the rest. `status` is the last one before a shutdown.

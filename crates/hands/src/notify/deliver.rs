@@ -25,8 +25,6 @@ use systole_protocol::bridge::LogLevel;
 use systole_protocol::text::clean;
 use systole_protocol::{FindingKey, FindingKind};
 use systole_sys::wait::wall_ms;
-use systole_types::readiness::SafeguardHealth;
-use systole_types::readiness::evidence::{Evidence, Thresholds};
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::watch;
 
@@ -213,7 +211,6 @@ impl Recipient {
             recipient: self,
             missed: compose::MissedNotifications::default(),
             undelivered: Vec::new(),
-            attempts: Evidence::default(),
             context,
         };
         let mut pause = worker.context.timing.first_probe;
@@ -223,7 +220,7 @@ impl Recipient {
                 Ok(None) => return worker.undelivered,
                 Err(_) => worker.probe().await,
             }
-            pause = if worker.attempts.failures() > 0 {
+            pause = if worker.has_failed() {
                 worker.context.timing.probe_after_failure
             } else {
                 worker.context.timing.probe_interval
@@ -239,8 +236,6 @@ struct DeliveryWorker {
     missed: compose::MissedNotifications,
     /// The notifications whose retries were cut short.
     undelivered: Vec<Incident>,
-    /// The results of deliveries and probes.
-    attempts: Evidence,
     context: DeliveryContext,
 }
 
@@ -329,25 +324,26 @@ impl DeliveryWorker {
         }
     }
 
-    /// Reports or clears the problem that notifications do not reach this recipient. A single
-    /// failure may be transient and is not reported.
-    fn record_result(&mut self, why: Option<&DeliveryError>) {
+    fn has_failed(&self) -> bool {
+        let observer = self.context.monitor.observer().lock();
+        observer.suspects(&self.recipient.finding_key())
+    }
+
+    fn record_result(&self, why: Option<&DeliveryError>) {
         // The key of a removed receiver may belong to its successor.
         if *self.context.ending.borrow() {
             return;
         }
 
-        let result = why.map_or(Ok(()), |_| Err(()));
-        if self.attempts.record(result, Thresholds::TWICE) == SafeguardHealth::Unknown {
-            return;
-        }
-        let text = why.map(|error| {
+        let result = why.map_or(Ok(()), |error| {
             let why = clean(&error.to_string(), REASON_MAX);
-            format!("notifications do not reach {}: {why}", self.recipient)
+            Err(format!(
+                "notifications do not reach {}: {why}",
+                self.recipient
+            ))
         });
-        let report = TaskReport::problem(self.recipient.finding_key(), text);
-        // The channel closes when the process exits.
-        let _ = self.context.reports.send(report);
+        let mut observer = self.context.monitor.observer().lock();
+        observer.record_delivery(self.recipient.finding_key(), result);
     }
 }
 

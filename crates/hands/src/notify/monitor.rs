@@ -118,6 +118,11 @@ impl IncidentMonitor {
         self.wake.notify_one();
     }
 
+    /// Returns the observer, for inputs that need no new status.
+    pub fn observer(&self) -> &SharedObserver {
+        &self.channels.observer
+    }
+
     /// Gives the observer an input, and has the status read soon.
     pub fn record(&self, input: impl FnOnce(&mut Observer)) {
         input(&mut self.channels.observer.lock());

@@ -7,7 +7,7 @@ use crate::persist::history::EventHistory;
 use crate::shared_observer::SharedObserver;
 use systole_config::Webhook;
 use systole_drivers::testing::{LONG, configuration, write_script};
-use systole_observer::findings::FindingOrigin;
+use systole_observer::ObserverEvent;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::Sender;
@@ -108,7 +108,7 @@ fn channels(startup: &StartupMessage, reports: UnboundedSender<TaskReport>) -> N
     };
     NotifyChannels {
         request_sender: channel(1).0,
-        observer: SharedObserver::open(startup, Vec::new(), others.clone(), unbounded_channel().0),
+        observer: SharedObserver::open(startup, Vec::new(), others.clone(), reports.clone()),
         history: EventHistory::open(startup, unbounded_channel().0, unbounded_channel().0),
         routes: crate::routes::ClientRoutes::new("/nonexistent".as_ref()),
 
@@ -143,7 +143,7 @@ fn served(
     let context = DeliveryContext {
         monitor: Arc::new(IncidentMonitor::open(
             &startup,
-            channels(&startup, unbounded_channel().0),
+            channels(&startup, reports.clone()),
         )),
         formatter: Arc::new(formatter("alpha")),
         reports,
@@ -162,10 +162,10 @@ async fn reported(reports: &mut UnboundedReceiver<TaskReport>) -> String {
         .unwrap()
     {
         TaskReport::Log { text, .. } => text,
-        TaskReport::Findings(FindingOrigin::Check(about), mut all) => match all.pop() {
-            Some(Finding { text, .. }) => text,
-            None => format!("resolved: {about}"),
-        },
+        TaskReport::Observed(ObserverEvent::Found(finding)) => finding.text,
+        TaskReport::Observed(ObserverEvent::Resolved(finding)) => {
+            format!("resolved: {}", finding.about)
+        }
         other => panic!("{other:?}"),
     }
 }
