@@ -6,6 +6,7 @@ pub mod reload;
 
 use crate::checks::arp_suppression::ArpSuppression;
 use crate::checks::data_figures::DataFigures;
+use crate::checks::open_change;
 use crate::checks::witness_host::WitnessHost;
 use crate::control::compare::PeerExchange;
 use crate::control::decisions::DecisionLog;
@@ -430,7 +431,10 @@ impl Inbox {
     }
 
     fn handle_request(&mut self, request: HeartRequest) {
-        if request.request != ClusterRequest::Status {
+        if request.request == ClusterRequest::Status {
+            // No status may show a half of `systole apply` without knowing of it.
+            self.handle_report(open_change::report(&self.run_dir));
+        } else {
             let what = serde_json::to_string(&request.request).unwrap_or_default();
             self.log.line(
                 LogLevel::Info,

@@ -2,8 +2,7 @@
 
 use crate::checks::arp_suppression::ArpSuppression;
 use crate::checks::{
-    clocks, config_changes, data_figures, etcd_history, host_names, keepalived, open_change,
-    witness_host,
+    clocks, config_changes, data_figures, etcd_history, host_names, keepalived, witness_host,
 };
 use crate::control::{self, compare, decisions, keys};
 use crate::inbox::{self, Inbox};
@@ -108,10 +107,6 @@ pub fn start_background_tasks(
     tokio::spawn(config_changes::watch(
         inbox.reloader.paths.clone(),
         inbox.reloader.copies.clone(),
-        reporter.clone(),
-    ));
-    tokio::spawn(open_change::watch(
-        startup.run_dir.clone(),
         reporter.clone(),
     ));
     let remembered = systole_host::state::restart::take_peers(&startup.run_dir);

@@ -1,20 +1,11 @@
 //! Shows an open transaction of `systole apply`, `init` or `join` in the status.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use systole_drivers::reports::TaskReport;
-use systole_drivers::tick;
 use systole_host::state::change::{self, ChangeState, OpenChange};
 use systole_protocol::{Finding, FindingKind};
-use tokio::sync::mpsc::UnboundedSender;
 
-/// Polls the run directory, which is in memory, until the process exits.
-pub async fn watch(run_dir: PathBuf, reports: UnboundedSender<TaskReport>) {
-    while reports.send(report(&run_dir)).is_ok() {
-        tick::next().await;
-    }
-}
-
-/// Looks for an open transaction once.
+/// Looks for an open transaction. The run directory is in memory, so this does not block.
 pub fn report(run_dir: &Path) -> TaskReport {
     let found = match change::read(run_dir) {
         Ok(change) => change.map(finding),

@@ -42,7 +42,7 @@ impl Inbox {
         self.arp_suppression.configure(configuration);
         self.move_steps.configure(runners);
 
-        // No status may show a half of `systole apply` without knowing of it.
+        // No check may judge a half of `systole apply` without knowing of it.
         self.handle_report(open_change::report(&self.run_dir));
         self.readiness.configure(configuration, runners);
         if let Some(tasks) = &mut self.readiness_tasks {

@@ -1,4 +1,4 @@
-//! The file `change` in the run directory: a command that has begun to change this node, and has
+//! The file `change` in the run directory: a command that is changing this node or is about to, and has
 //! neither finished nor been undone.
 
 use super::{load_runtime, save_runtime};

@@ -108,26 +108,30 @@ fn serve(paths: &Paths) -> anyhow::Result<()> {
     }
 }
 
-/// Lets `status` show a transaction from its installation until its end.
+/// Returns what `status` shows of a transaction. An abandoned one matters only if it has changed this node.
+fn visible_state(transaction: &Transaction, silence: Duration) -> Option<ChangeState> {
+    if silence >= SILENCE_MAX {
+        return transaction
+            .is_uncommitted()
+            .then_some(ChangeState::Abandoned);
+    }
+    let is_open = transaction.awaits_installation() || transaction.is_uncommitted();
+    is_open.then_some(ChangeState::InProgress)
+}
+
+/// Lets `status` show a transaction from its check until its end.
 fn publish(
     paths: &Paths,
     current: Option<&Reservation>,
     renewed: Instant,
     published: &mut Option<ChangeState>,
 ) {
-    let open = current.filter(|open| open.transaction.is_uncommitted());
-    let state = open.map(|_| {
-        if renewed.elapsed() < SILENCE_MAX {
-            ChangeState::InProgress
-        } else {
-            ChangeState::Abandoned
-        }
-    });
+    let state = current.and_then(|open| visible_state(&open.transaction, renewed.elapsed()));
     if std::mem::replace(published, state) == state {
         return;
     }
 
-    let written = match open.zip(state) {
+    let written = match current.zip(state) {
         Some((open, state)) => change::open(&paths.run_dir, "apply", open.origin.as_str(), state)
             .map_err(anyhow::Error::from),
         None => change::close(&paths.run_dir).map_err(anyhow::Error::from),
@@ -213,6 +217,23 @@ fn run_jobs(
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use systole_protocol::apply::{ApplyOptions, ApplyStep};
+
+    #[test]
+    fn change_shows_before_this_node_installs_it() {
+        for (dry_run, expected) in [(false, Some(ChangeState::InProgress)), (true, None)] {
+            let options = ApplyOptions {
+                dry_run,
+                ..ApplyOptions::default()
+            };
+            let mut transaction = Transaction::new(1);
+            transaction.step(1, ApplyStep::Check(options));
+            transaction.finish_job(ApplyPhase::Checked, String::new());
+
+            assert_eq!(visible_state(&transaction, Duration::ZERO), expected);
+            assert_eq!(visible_state(&transaction, SILENCE_MAX), None);
+        }
+    }
 
     #[test]
     fn abandoned_reservation_yields_to_another_node() {

@@ -38,6 +38,7 @@ pub struct Transaction {
     job: Option<ApplyJob>,
     aborted: bool,
     has_installed: bool,
+    is_dry_run: bool,
 }
 
 impl Transaction {
@@ -52,6 +53,7 @@ impl Transaction {
             job: None,
             aborted: false,
             has_installed: false,
+            is_dry_run: false,
         }
     }
 
@@ -79,6 +81,11 @@ impl Transaction {
         self.has_installed && !self.has_ended()
     }
 
+    /// Returns whether this node waits for its turn, while other nodes may install the change.
+    pub fn awaits_installation(&self) -> bool {
+        self.phase == ApplyPhase::Checked && !self.is_dry_run
+    }
+
     /// Handles a step. One that is repeated or out of order only returns the phase.
     pub fn step(&mut self, token: u64, step: ApplyStep) -> ApplyResponse {
         if token != self.token {
@@ -96,6 +103,7 @@ impl Transaction {
                 return self.receive(file, offset, &base64);
             }
             (ApplyStep::Check(options), ApplyPhase::Receiving) => {
+                self.is_dry_run = options.dry_run;
                 let upload = std::mem::take(&mut self.upload);
                 self.start(ApplyJob::Check(upload, options));
             }
