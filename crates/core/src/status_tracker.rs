@@ -10,6 +10,7 @@ mod uptime;
 use crate::cluster::Cluster;
 use crate::group::{self, GroupState};
 use crate::legacy;
+use crate::node::restart::DEFAULT_RESTART_TIMEOUT;
 use crate::peer::{self, Peer, PeerPresence};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -255,11 +256,12 @@ impl StatusTracker {
     pub fn complete(&self, cluster: &Cluster, status: &mut ClusterStatus) {
         for (index, (group, track)) in status.groups.iter_mut().zip(&self.trackers).enumerate() {
             group.starting.extend(track.on_trial().cloned());
+            let adopting = adopting_node(track, cluster, index);
+            group.adopting = adopting.filter(|_| group.active_nodes.is_empty()).cloned();
             let fits = |period: &UptimePeriod| {
-                period
-                    .on
-                    .as_ref()
-                    .is_none_or(|on| group.active_nodes.contains(on))
+                period.on.as_ref().is_none_or(|on| {
+                    group.active_nodes.contains(on) || group.adopting.as_ref() == Some(on)
+                })
             };
             group.period = track.period(cluster.clock.now).filter(fits);
             group.waits = if group.active_nodes.is_empty() {
@@ -335,7 +337,7 @@ fn follow(track: &mut UptimeTracker, cluster: &Cluster, index: usize) -> bool {
     {
         return track.runs(node, now);
     }
-    if matches!(group.state, GroupState::Uninspected | GroupState::Found(_)) {
+    if is_unsettled(&group.state) || adopting_node(track, cluster, index).is_some() {
         return false;
     }
     let answered = matches!(
@@ -365,6 +367,30 @@ fn follow(track: &mut UptimeTracker, cluster: &Cluster, index: usize) -> bool {
         }
     });
     false
+}
+
+fn is_unsettled(state: &GroupState) -> bool {
+    matches!(state, GroupState::Uninspected | GroupState::Found(_))
+}
+
+/// Returns the node that ran the group, if its daemon has just restarted, and has neither adopted the
+/// group nor given it up.
+fn adopting_node<'a>(
+    track: &'a UptimeTracker,
+    cluster: &Cluster,
+    index: usize,
+) -> Option<&'a NodeName> {
+    let node = track.last_active()?;
+    let group = &cluster.groups[index];
+    let Some(peer) = cluster.peers.get(node) else {
+        let uptime = cluster.clock.now.since(cluster.incarnation.started);
+        return (is_unsettled(&group.state) && uptime < DEFAULT_RESTART_TIMEOUT).then_some(node);
+    };
+
+    // A daemon that really stops the group has learned its epoch.
+    let claim = peer.claim(group.settings.id)?;
+    let is_inspecting = claim.state == ClaimState::Stopping && claim.epoch == 0;
+    (peer.restart.is_some() && is_inspecting).then_some(node)
 }
 
 /// Returns a node on which the group is in `state`. This node does not count while one of the

@@ -9,7 +9,7 @@ use std::time::Duration;
 use systole_protocol::time::ms;
 use systole_protocol::web::Answer;
 use systole_types::readiness::service::ROUND;
-use systole_types::status::{ClientService, GroupStatus};
+use systole_types::status::{ClientService, GroupStatus, NodeStatus, PeerProblem};
 use systole_types::{
     ClaimState, ClusterStatus, Fitness, GroupId, Job, JobKind, Moment, NodeName, NodeState,
 };
@@ -235,16 +235,13 @@ impl Observer {
     /// Adds the evidence to each group whose state says otherwise.
     pub(crate) fn add_clients(&self, status: &mut ClusterStatus) {
         let own = self.own_clients();
-        let has_other_files = status
-            .nodes
-            .iter()
-            .any(|it| it.state == NodeState::Active && it.same_configuration == Some(false));
-        let is_half_changed = has_other_files && self.is_changing();
+        let is_half_changed = self.is_changing() && status.nodes.iter().any(lacks_change);
 
         for group in &mut status.groups {
             let evidence = match &group.active_nodes[..] {
                 [active] if *active == status.node => own.get(&group.group).copied(),
                 [active] => self.clients_on_peer(active, group.group),
+                [] if group.adopting.is_some() => Some(ClientService::Adopting),
                 [] if is_half_changed
                     && group.fitness != Fitness::Failed
                     && group.blocked_on.is_empty() =>
@@ -262,4 +259,11 @@ impl Observer {
             }
         }
     }
+}
+
+/// Returns whether a live peer has other files, or a new daemon that has not reported on its groups yet.
+fn lacks_change(peer: &NodeStatus) -> bool {
+    let is_restarting = |problem| matches!(problem, &PeerProblem::Restarting { .. });
+    matches!(peer.state, NodeState::Up | NodeState::Active)
+        && (peer.same_configuration == Some(false) || peer.problems.iter().any(is_restarting))
 }

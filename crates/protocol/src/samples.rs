@@ -91,6 +91,7 @@ fn group() -> GroupStatus {
         only_on: Vec::new(),
         clients: None,
         accepts_preference: false,
+        adopting: None,
         home: name("alpha"),
         active_nodes: vec![name("alpha")],
         elsewhere: None,

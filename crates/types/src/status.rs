@@ -272,6 +272,9 @@ pub struct GroupStatus {
     /// observe it.
     #[serde(default)]
     pub period: Option<UptimePeriod>,
+    /// The node that ran the group, while its restarted daemon is inspecting it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopting: Option<NodeName>,
     #[serde(default)]
     pub waits: Option<StartDelay>,
     /// The effect of the quorum on the group while a peer is unreachable. Filled in by `Observer`.
@@ -354,6 +357,8 @@ pub enum ClientService {
     Unserved,
     /// A change has reached only some nodes, so a peer may serve the group under another key.
     Changing,
+    /// The daemon of the node that ran the group has restarted, and is inspecting it.
+    Adopting,
     /// No reachable node runs the group, but its ports answer.
     Elsewhere,
     /// This standby is cut off, and no probe has shown whether the active node still serves.

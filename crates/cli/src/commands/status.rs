@@ -32,6 +32,7 @@ use systole_protocol::exit;
 use systole_protocol::health::worst;
 use systole_protocol::level::{LevelFaults, ProtectionLevel};
 use systole_protocol::text::clean;
+use systole_types::{ClusterStatus, NodeState};
 
 /// The longest wait for the next daemon during a planned restart.
 const RESTART_WAIT: Duration = Duration::from_secs(5);
@@ -145,11 +146,20 @@ pub fn request_checked(paths: &Paths) -> Result<StatusReport, ClientError> {
     let began = Instant::now();
     loop {
         let status_report = ControlClient::of(paths).request(StatusWithLevelQuery)?;
-        if !status_report.verdict().is_pending() || began.elapsed() >= FIRST_CHECKS_WAIT {
+        let is_pending =
+            status_report.verdict().is_pending() && began.elapsed() < FIRST_CHECKS_WAIT;
+        let is_early = awaits_heartbeat(&status_report.status) && is_restarting();
+        if !is_pending && !is_early {
             return Ok(status_report);
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Returns whether a group may run on a peer that this daemon has not heard yet.
+fn awaits_heartbeat(status: &ClusterStatus) -> bool {
+    let has_unheard_peer = status.nodes.iter().any(|it| it.state == NodeState::Init);
+    has_unheard_peer && status.groups.iter().any(|it| it.active_nodes.is_empty())
 }
 
 /// Returns the protection level from the daemon, or derives it from the configuration if the daemon

@@ -174,6 +174,7 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         active_nodes,
         name: None,
         period: None,
+        adopting: None,
         waits: None,
         partition: None,
         network: None,

@@ -62,6 +62,11 @@ impl UptimeTracker {
         })
     }
 
+    /// Returns the node to which the current uptime belongs.
+    pub(super) fn last_active(&self) -> Option<&NodeName> {
+        self.period.as_ref()?.0.on.as_ref()
+    }
+
     pub(super) fn on_trial(&self) -> Option<&NodeName> {
         self.run
             .as_ref()

@@ -15,7 +15,7 @@ use systole_protocol::{Finding, FindingKind};
 use systole_types::api::cause::{GroupCause, StopCause};
 use systole_types::api::output::GroupChange;
 use systole_types::node_check::{CheckFailures, NodeCheckStatus};
-use systole_types::status::ClientService;
+use systole_types::status::{ClientService, PeerProblem};
 use systole_types::{ClusterStatus, Event, Fitness};
 
 pub fn codes(pair: &Pair, node: usize, mut status: ClusterStatus) -> Vec<u8> {
@@ -81,6 +81,25 @@ fn half_of_an_apply_is_one_line_unless_the_group_has_failed() {
     assert_eq!(codes(&pair, BETA, status.clone()), [DEGRADED]);
     status.groups[0].fitness = Fitness::Failed;
     assert_eq!(codes(&pair, BETA, status)[0], DOWN);
+}
+
+#[test]
+fn group_is_not_down_while_a_restarted_daemon_inspects_it() {
+    let mut pair = Pair::serving();
+    let mut status = pair.status(BETA);
+    status.groups[0].active_nodes.clear();
+    status.nodes[1].problems = vec![PeerProblem::Restarting { left_ms: 20_000 }];
+    status.groups[0].adopting = Some(name("alpha"));
+    assert_eq!(codes(&pair, BETA, status.clone()), [DEGRADED, DEGRADED]);
+
+    // No node is known to have run a group whose key has changed.
+    status.groups[0].adopting = None;
+    assert_eq!(codes(&pair, BETA, status.clone()), [DOWN, DEGRADED]);
+    pair.nodes[BETA].open_finding(Finding {
+        remark: true,
+        ..Finding::new(FindingKind::OpenChange, "in progress")
+    });
+    assert_eq!(codes(&pair, BETA, status), [DEGRADED]);
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub enum GroupAvailability {
 pub fn availability(group: &GroupStatus, me: &NodeName) -> GroupAvailability {
     match group.clients {
         Some(ClientService::Unserved) => return GroupAvailability::Down,
-        Some(ClientService::Changing | ClientService::Elsewhere) => {
+        Some(ClientService::Changing | ClientService::Adopting | ClientService::Elsewhere) => {
             return GroupAvailability::Served;
         }
         Some(ClientService::Served { .. } | ClientService::Unknown) | None => {}

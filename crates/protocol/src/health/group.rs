@@ -442,6 +442,9 @@ impl ReportedGroup<'_> {
             (None, None) if group.clients == Some(ClientService::Changing) => degraded!(
                 "it is not known where {name} runs, until all nodes have the same configuration"
             ).because(ProblemCause::Reconfiguration),
+            (None, None) if let Some(node) = &group.adopting => degraded!(
+                "{name} probably still runs on {node}, whose daemon has restarted and is inspecting it"
+            ).because(ProblemCause::NodeStarting(node.clone())),
             (None, None) => self.without_active_node(),
             (Some(node), _) if group.clients == Some(ClientService::Unserved) => {
                 down!("{name} runs on {node}, but none of its ports answers")

@@ -161,6 +161,9 @@ fn cells(group: &GroupStatus, status: &ClusterStatus, unready: bool) -> [TableCe
             RED,
         ),
         ([], _) if group.clients == Some(ClientService::Changing) => plain("being changed", YELLOW),
+        ([], _) if let Some(node) = &group.adopting => {
+            plain(&format!("on {node}, being inspected"), YELLOW)
+        }
         ([], _) if group.stopped => plain("stopped", YELLOW),
         ([], _) if group.left_failed.is_some() => plain("failed here", RED),
         ([], ClaimState::Running) if group.starting.is_empty() => {

@@ -322,6 +322,11 @@ fn with_headline(mut view: PageView, status_report: &StatusReport, now_ms: u64) 
             why,
             ..view
         }
+    } else if !unseen.is_empty() && unseen.iter().all(|one| is_being_inspected(one)) {
+        PageView {
+            headline: say(&unseen, "is", "are") + " being inspected",
+            ..view
+        }
     } else if !unseen.is_empty() {
         PageView {
             headline: say(&unseen, "is", "are") + " on an unreachable node",
@@ -350,6 +355,14 @@ fn with_headline(mut view: PageView, status_report: &StatusReport, now_ms: u64) 
             ..view
         }
     }
+}
+
+/// Returns whether a restart or a change of the configuration briefly hides where the group runs.
+fn is_being_inspected(group: &GroupStatus) -> bool {
+    matches!(
+        group.clients,
+        Some(ClientService::Adopting | ClientService::Changing)
+    )
 }
 
 /// Returns the error of the group's last operation on this node, if it failed.
@@ -382,6 +395,7 @@ fn group(group: &GroupStatus, status: &ClusterStatus, now_ms: u64) -> ViewRow {
         _ if group.clients == Some(ClientService::Unknown) => {
             (ViewSeverity::Degraded, "unknown".to_owned())
         }
+        _ if is_being_inspected(group) => (ViewSeverity::Degraded, "being inspected".to_owned()),
         (GroupAvailability::InTransition | GroupAvailability::Down, _) => {
             (ViewSeverity::Down, "down".to_owned())
         }

@@ -323,6 +323,12 @@ impl TestCluster {
     }
 
     pub fn boot(&mut self, text: &str) {
+        self.start_heart(text);
+        self.finish_inspection(text);
+    }
+
+    /// Starts a daemon whose hands process has not inspected the group yet.
+    pub fn start_heart(&mut self, text: &str) {
         let me = name(text);
         let settings = self.settings(&me);
         let now = self.now;
@@ -349,8 +355,6 @@ impl TestCluster {
         };
         node.core = Some(Cluster::new(settings, identity, now));
         let carrier = node.carrier;
-        let runs = node.runs;
-        let lasts = node.lasts;
         for link in self.links {
             self.input(
                 text,
@@ -376,6 +380,11 @@ impl TestCluster {
             );
             self.input(text, Input::MaintenanceLoaded { pause });
         }
+    }
+
+    pub fn finish_inspection(&mut self, text: &str) {
+        let me = name(text);
+        let TestNode { runs, lasts, .. } = self.nodes[&me];
         let running = lasts.map_or(GroupCondition::Running, |for_s| GroupCondition::Lasts {
             for_s,
         });

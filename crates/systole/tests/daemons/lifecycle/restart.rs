@@ -133,6 +133,11 @@ fn nothing_is_missed(mut pair: TestPair, usual: impl FnOnce(&TestPair)) {
     assert!(status.out.contains("restarting, back within"), "{status:?}");
     pair.wait_for_silence(Duration::from_secs(11));
     pair.alpha.start();
+    pair.wait("beta to see the end of the restart", |pair| {
+        let status = pair.beta.systole(&["status"]);
+        assert_ne!(status.code(), Some(2), "{status:?}");
+        Ok(!status.out.contains("is being restarted"))
+    });
     pair.wait_for_reason(&pair.alpha, "kept running during a daemon restart");
     usual(&pair);
     pair.assert_uninterrupted("alpha", from);

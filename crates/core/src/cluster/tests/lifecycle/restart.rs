@@ -2,6 +2,7 @@
 //! come back in time.
 
 use crate::cluster::tests::world::{KEY, TestCluster, millis, name, secs};
+use crate::status_tracker::StatusTracker;
 use std::sync::Arc;
 use systole_types::{
     ArpProbeMode, ClusterRequest, ClusterResponse, Event, GroupId, Input, LinkName, Message,
@@ -173,6 +174,36 @@ fn wait_for_a_restart_ends_only_when_the_addresses_vanish() {
         world.run(deadtime + secs(3));
         assert_eq!(world.serves("b"), loses_power);
     }
+}
+
+#[test]
+fn uptime_continues_on_the_standby_until_the_new_daemon_has_adopted_the_group() {
+    let mut world = world();
+    let mut tracker = StatusTracker::new(world.core("b"), "");
+    tracker.observe(world.core("b"));
+    restart(&mut world, None);
+    world.run(secs(1));
+    assert!(has_ended(&world));
+
+    let mut group_on_standby = |world: &mut TestCluster| {
+        world.run(secs(3));
+        let mut status = world.status("b");
+        tracker.observe(world.core("b"));
+        tracker.complete(world.core("b"), &mut status);
+        status.groups.remove(0)
+    };
+
+    world.start_heart("a");
+    let inspected = group_on_standby(&mut world);
+    assert_eq!(inspected.adopting, Some(name("a")));
+
+    world.finish_inspection("a");
+    let adopted = group_on_standby(&mut world);
+    assert_eq!(
+        (adopted.adopting, adopted.active_nodes),
+        (None, vec![name("a")])
+    );
+    assert!(adopted.period.unwrap().for_ms >= 7000);
 }
 
 #[test]
