@@ -141,6 +141,7 @@ impl Observer {
             wants_reply: false,
             has_recipients: self.facts.has_recipients,
             observes: true,
+            may_miss_a_stop: findings.iter().any(Finding::is_unmonitored),
             changed_since_start: self.changed_since_start().take(GROUPS_MAX).collect(),
             reached_routes: reached.map(|(group, _)| *group).take(GROUPS_MAX).collect(),
             default_routes,

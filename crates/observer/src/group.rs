@@ -19,6 +19,8 @@ pub(crate) struct ObservedGroup {
     pub state: GroupState,
     /// The readiness that the core has been told.
     pub reported: GroupReadiness,
+    /// Whether this node runs the group.
+    pub is_active: bool,
     /// What worked on the source of the move that brings the group here.
     pub baseline: Option<MoveBaseline>,
     /// Whether a start runs a service or a hook, which may open a port later.
@@ -62,6 +64,7 @@ impl ObservedGroup {
             traits,
             // The core also begins with this value.
             reported: GroupReadiness::Pending,
+            is_active: false,
             baseline: None,
             starts_programs: has_services(group) || group.all_hooks().next().is_some(),
             fingerprint: fingerprint(group),
@@ -74,6 +77,7 @@ impl ObservedGroup {
     /// Takes over what is still true of the group's definition before a reload.
     pub(crate) fn continue_from(&mut self, earlier: &mut ObservedGroup) {
         self.reported = earlier.reported.clone();
+        self.is_active = earlier.is_active;
         self.baseline = earlier.baseline.take();
         if !self.traits.is_edited {
             self.state = std::mem::take(&mut earlier.state);

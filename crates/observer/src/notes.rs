@@ -107,6 +107,9 @@ impl Observer {
             for name in &facts.unmonitored {
                 notes.add(UnverifiedKind::Health, name);
             }
+            if facts.may_miss_a_stop {
+                notes.partly_monitored.insert(node.name.clone());
+            }
             for key in &facts.accepted {
                 notes.accepted.insert(AcceptedFinding {
                     key: key.clone(),

@@ -70,6 +70,7 @@ impl Observer {
         }
         let mut groups = Vec::new();
         for group in &status.groups {
+            self.set_active(group.group, group.active_nodes.contains(&status.node));
             groups.push((group, subject_of(group, status, activity_of(group.group))));
         }
 

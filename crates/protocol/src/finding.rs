@@ -119,6 +119,12 @@ impl Finding {
         }
     }
 
+    /// Returns whether the finding says that a service could stop unnoticed.
+    pub fn is_unmonitored(&self) -> bool {
+        self.service()
+            .is_some_and(|service| service.state == ServiceState::NotWatched)
+    }
+
     /// Returns the details if the finding is about the state of a service.
     pub fn service(&self) -> Option<&ServiceFinding> {
         if let Some(FindingDetail::Service(service)) = self.detail.as_deref() {

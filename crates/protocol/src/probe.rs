@@ -32,6 +32,9 @@ pub struct NodeFacts {
     pub accepted: Vec<String>,
     /// The running services that the sender cannot monitor.
     pub unmonitored: Vec<String>,
+    /// Whether the sender would not even notice that one of them has stopped.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_miss_a_stop: bool,
     /// Whether the sender has `#@ notify`.
     pub has_recipients: bool,
     /// The groups that have answered a probe through their `route=`.

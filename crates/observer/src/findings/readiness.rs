@@ -1,8 +1,10 @@
 //! Derives this node's readiness for each group from its findings. The core passes it on to the peers.
 
 use crate::Observer;
+use crate::group::ObservedGroup;
 use crate::state::findings::CheckedPart;
 use std::mem::discriminant;
+use systole_protocol::Finding;
 use systole_protocol::health::readiness::of_findings;
 use systole_types::readiness::node::GroupReadiness;
 use systole_types::{GroupId, Input};
@@ -11,6 +13,14 @@ impl Observer {
     /// Records that each check of this part has had a confirmed result.
     pub(crate) fn mark_checked(&mut self, part: CheckedPart) {
         self.findings.has_changed |= self.findings.checked.insert(part);
+    }
+
+    /// Records whether this node runs the group.
+    pub(crate) fn set_active(&mut self, id: GroupId, is_active: bool) {
+        if let Some(group) = self.groups.get_mut(&id) {
+            self.findings.has_changed |= group.is_active != is_active;
+            group.is_active = is_active;
+        }
     }
 
     /// Records that a reload has added a check of the whole node.
@@ -50,7 +60,7 @@ impl Observer {
             let Some(group) = self.groups.get_mut(&id) else {
                 continue;
             };
-            let readiness = of_findings(&findings, &group.key, is_checked);
+            let readiness = readiness_of(group, &findings, is_checked);
             if differs(&group.reported, &readiness) {
                 group.reported = readiness.clone();
                 inputs.push(Input::ReadinessChecked {
@@ -60,6 +70,15 @@ impl Observer {
             }
         }
         inputs
+    }
+}
+
+/// Unfinished checks degrade only a standby. On the active node they must not hide a warning from the peers,
+/// which would then say fine.
+fn readiness_of(group: &ObservedGroup, findings: &[Finding], is_checked: bool) -> GroupReadiness {
+    match of_findings(findings, &group.key, true) {
+        warning @ GroupReadiness::Warning(_) if group.is_active => warning,
+        _ => of_findings(findings, &group.key, is_checked),
     }
 }
 

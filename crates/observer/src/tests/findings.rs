@@ -6,9 +6,10 @@ use crate::route::publication::{NameProof, ZoneFacts};
 use crate::schedule::CheckWork;
 use crate::state::findings::{CheckedPart, FindingSource};
 use std::time::Duration;
+use systole_protocol::health::{VerdictInput, headline, verdict};
 use systole_protocol::{Finding, FindingDetail, FindingKind, ServiceFinding, ServiceState};
 use systole_supervisor::route::publication::ReaderAnswer;
-use systole_types::Moment;
+use systole_types::{Input, Moment};
 
 #[test]
 fn relisting_a_slow_start_does_not_reset_its_age() {
@@ -44,6 +45,52 @@ fn result_of_a_check_from_before_a_reload_is_ignored() {
     for (id, counts) in [(outdated, false), (current, true)] {
         pair.nodes[ALPHA].record_machine(id, Vec::new());
         assert_eq!(pair.nodes[ALPHA].has_checked(CheckedPart::Node), counts);
+    }
+}
+
+#[test]
+fn unfinished_checks_hide_no_warning_of_the_active_node() {
+    let mut pair = Pair::serving();
+    pair.reload(&["nginx", "worker"]);
+    pair.nodes[ALPHA].open_finding(Finding::new(FindingKind::Configuration, "changed"));
+
+    for (active, is_warning) in [(ALPHA, true), (BETA, false)] {
+        pair.start_on(active);
+        pair.start_check(ALPHA, &CheckWork::Machine);
+        assert!(pair.nodes[ALPHA].has_changed());
+        let inputs = pair.nodes[ALPHA].take_readiness();
+        let [Input::ReadinessChecked { readiness, .. }] = &inputs[..] else {
+            panic!("{inputs:?}");
+        };
+        assert_eq!(readiness.reason().is_some(), is_warning);
+        assert_eq!(readiness.is_ready(), is_warning);
+    }
+}
+
+#[test]
+fn unmonitored_service_gives_both_nodes_the_same_headline() {
+    let mut pair = Pair::serving();
+    let detail = FindingDetail::Service(ServiceFinding {
+        group: group_id(),
+        service: "shop".into(),
+        state: ServiceState::NotWatched,
+    });
+    for (details, expected) in [
+        (vec![detail], "not everything is monitored"),
+        (Vec::new(), "everything is fine"),
+    ] {
+        pair.nodes[ALPHA].list_details(FindingSource::Job((group_id(), 0)), details);
+        pair.send_facts_to_beta();
+
+        for node in [ALPHA, BETA] {
+            let (status, found) = (pair.status(node), pair.nodes[node].findings());
+            let notes = pair.nodes[node].notes(&status, |_| None);
+            let input = VerdictInput {
+                notes: Some(&notes),
+                ..VerdictInput::new(&status, &found, 0)
+            };
+            assert_eq!(headline(&verdict(input).problems), expected);
+        }
     }
 }
 

@@ -8,12 +8,12 @@ use crate::incidents::tracker::DaemonStart;
 use crate::saved::SavedEvidence;
 use crate::schedule::{CheckWork, Occasion};
 use crate::state::schedule::{CheckId, CheckPeriods, GroupActivity};
-use crate::{DaemonOrigin, Observer, ObserverEvent, ObserverSettings};
+use crate::{DaemonOrigin, Observer, ObserverEvent, ObserverMessage, ObserverSettings};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_config::ServiceOptions;
 use systole_protocol::incident::DAY_MS;
-use systole_protocol::{FindingKey, FindingKind, ProbeMessage, samples};
+use systole_protocol::{FindingKey, FindingKind, NodeFacts, ProbeMessage, samples};
 use systole_types::readiness::service::{ROUND, ServiceResponse, ServiceResults, ServiceTarget};
 use systole_types::{ClusterStatus, Moment};
 
@@ -261,6 +261,19 @@ impl Pair {
             }
         }
         selected
+    }
+
+    pub fn send_facts_to_beta(&mut self) {
+        let request = NodeFacts {
+            wants_reply: true,
+            ..NodeFacts::default()
+        };
+        self.nodes[ALPHA].receive_facts(name("beta"), request, BTreeSet::new());
+        while let Some((_, message)) = self.nodes[ALPHA].poll_message() {
+            if let ObserverMessage::Facts(facts) = message {
+                self.nodes[BETA].receive_facts(name("alpha"), facts, BTreeSet::new());
+            }
+        }
     }
 
     pub fn has_findings(&mut self) -> [bool; 2] {

@@ -1,7 +1,7 @@
 //! Turns the findings of the local node into problems.
 
 use super::{ProblemCause, ProblemKind, StatusProblem};
-use crate::{Finding, FindingDetail, FindingKind, NodeFindings, ServiceState, exit};
+use crate::{Finding, FindingDetail, FindingKind, NodeFindings, exit};
 use systole_types::NodeName;
 
 pub(super) fn problems(found: &NodeFindings, me: &NodeName) -> Vec<StatusProblem> {
@@ -23,9 +23,6 @@ pub(super) fn problems(found: &NodeFindings, me: &NodeName) -> Vec<StatusProblem
 }
 
 fn problem(finding: &Finding, me: &NodeName) -> StatusProblem {
-    let is_unmonitored = finding
-        .service()
-        .is_some_and(|service| service.state == ServiceState::NotWatched);
     let cause = match finding.detail.as_deref() {
         Some(FindingDetail::AddressConflict(conflict))
             if conflict.address.is_some() && !conflict.unanswered =>
@@ -39,7 +36,7 @@ fn problem(finding: &Finding, me: &NodeName) -> StatusProblem {
         code: if finding.remark { 0 } else { exit::DEGRADED },
         text: finding.text.clone(),
         key: Some(finding.key()),
-        kind: if is_unmonitored {
+        kind: if finding.is_unmonitored() {
             ProblemKind::Unmonitored
         } else {
             ProblemKind::Other

@@ -2,6 +2,7 @@
 //! operator has accepted.
 
 use super::readiness::is_standby;
+use super::{ProblemKind, StatusProblem};
 use crate::text::several;
 use crate::{Finding, FindingKind, NodeFindings};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,9 @@ pub struct ClusterNotes {
     /// The keys of the groups for which a drill would verify something.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub until_drill: BTreeSet<String>,
+    /// The peers on which a service could stop unnoticed.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub partly_monitored: BTreeSet<NodeName>,
 }
 
 /// The `route=` of a group.
@@ -93,6 +97,20 @@ impl ClusterNotes {
             kind,
             subject: subject.to_string(),
         });
+    }
+
+    /// Returns a remark for each peer with an unmonitored service, so that all nodes have the same headline.
+    pub(super) fn remarks(&self) -> Vec<StatusProblem> {
+        let remark = |node| {
+            let text = format!(
+                "a service on {node} is not monitored; for details, run on {node}: systole status"
+            );
+            StatusProblem {
+                kind: ProblemKind::Unmonitored,
+                ..StatusProblem::new(0, text)
+            }
+        };
+        self.partly_monitored.iter().map(remark).collect()
     }
 
     /// Adds the notes that follow from the status and the local findings.

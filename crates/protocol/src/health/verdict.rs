@@ -91,6 +91,7 @@ pub fn verdict(input: VerdictInput<'_>) -> Verdict<'_> {
     let mut problems = problems_of_status(status, age_ms, now_ms.saturating_sub(age_ms));
     problems.extend(findings::problems(found, &status.node));
     problems.extend(readiness::problems(status, found));
+    problems.extend(notes.into_iter().flat_map(ClusterNotes::remarks));
     merge::by_cause(&mut problems, status);
     problems.sort_by_key(|problem| std::cmp::Reverse(problem.code));
 

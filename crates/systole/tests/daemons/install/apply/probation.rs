@@ -215,8 +215,12 @@ fn status_is_degraded_until_a_new_service_has_started() {
              {ADD_MAIL}; systole apply >/run/screen 2>&1 &"
         ),
     );
-    pair.wait(ALPHA, "systole status | grep 'is not verified yet'");
-    pair.fails(ALPHA, "systole status", &["is not verified yet"]);
+    pair.wait(ALPHA, "systole why | grep 'is not verified yet'");
+    // This line comes after the reloads, which degrade the status by themselves.
+    pair.wait(ALPHA, "systole status | grep 'has been starting for'");
+    for node in [ALPHA, BETA] {
+        pair.fails(node, "systole status", &["degraded", "is in progress"]);
+    }
 
     pair.sh(ALPHA, "touch /run/go");
     pair.wait(
