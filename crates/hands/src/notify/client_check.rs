@@ -12,12 +12,15 @@ use systole_observer::route::RouteArrival;
 use systole_sys::wait::wall_ms;
 use systole_types::GroupId;
 use systole_types::time::ms;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between requests is a tenth of the time so far, within these limits.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Without an answer, the next request follows after half the time so far, but no sooner than this.
+const PATIENCE_MIN: Duration = Duration::from_secs(1);
 /// The longest time for which a notification waits for evidence, and the most groups that are asked.
 const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(1);
 const EVIDENCE_GROUPS_MAX: usize = 16;
@@ -59,16 +62,18 @@ pub async fn do_all_answer(groups: &[GroupId], observer: &SharedObserver) -> boo
 }
 
 async fn repeat(group: GroupId, observer: SharedObserver, routes: ClientRoutes) {
-    let began = Instant::now();
-    // The time that pages take to render is no outage.
-    let mut at_ms = wall_ms();
-    while let Some(why) = first_failure(group, &observer).await {
+    let attempt = || {
+        let observer = observer.clone();
+        async move { first_failure(group, &observer).await }
+    };
+    let report = |why| {
         observer
             .lock()
             .record_answer(group, ClientAnswer::Failed(why));
-        sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-        at_ms = wall_ms();
-    }
+    };
+    // The time that pages take to render is no outage.
+    let sent = first_success(attempt, report).await;
+    let mut at_ms = wall_ms().saturating_sub(ms(sent.elapsed()));
 
     let good = loop {
         let answer = match routes.arrival(group) {
@@ -89,6 +94,33 @@ async fn repeat(group: GroupId, observer: SharedObserver, routes: ClientRoutes) 
     observer.lock().record_answer(group, good);
 }
 
+/// Repeats an attempt until one succeeds, and returns when that one began. A slow one is not waited for,
+/// because a single request may hang while the server answers all others.
+async fn first_success<A>(
+    mut attempt: impl FnMut() -> A,
+    mut report_failure: impl FnMut(String),
+) -> Instant
+where
+    A: Future<Output = Option<String>> + Send + 'static,
+{
+    let began = Instant::now();
+    let mut running = JoinSet::new();
+    loop {
+        let (sent, failure) = (Instant::now(), attempt());
+        running.spawn(async move { (sent, failure.await) });
+
+        let patience = (began.elapsed() / 2).clamp(PATIENCE_MIN, TIMEOUT);
+        let Ok(Some(Ok((sent, failure)))) = timeout(patience, running.join_next()).await else {
+            continue;
+        };
+        let Some(why) = failure else {
+            return sent;
+        };
+        report_failure(why);
+        sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
+}
+
 async fn first_failure(group: GroupId, observer: &SharedObserver) -> Option<String> {
     let requests = observer.lock().client_requests(group);
     for request in requests {
@@ -97,4 +129,31 @@ async fn first_failure(group: GroupId, observer: &SharedObserver) -> Option<Stri
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns when the successful attempt began. Each attempt takes some seconds, and may fail.
+    async fn outage_with(attempts: &[(u64, bool)]) -> Duration {
+        let began = Instant::now();
+        let mut attempts = attempts.iter().copied();
+        let attempt = || {
+            let (seconds, fails) = attempts.next().unwrap_or((TIMEOUT.as_secs(), true));
+            async move {
+                sleep(Duration::from_secs(seconds)).await;
+                fails.then(String::new)
+            }
+        };
+        first_success(attempt, drop).await - began
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn outage_ends_when_the_first_good_request_is_sent() {
+        let (hangs, is_refused, is_slow, works) = ((10, true), (0, true), (3, false), (0, false));
+        assert_eq!(outage_with(&[hangs, works]).await, PATIENCE_MIN);
+        assert_eq!(outage_with(&[is_refused, works]).await, PAUSE_MIN);
+        assert_eq!(outage_with(&[is_slow, is_slow]).await, Duration::ZERO);
+    }
 }
