@@ -314,6 +314,7 @@ impl Incident {
             .iter()
             .any(|(key, outage)| match self.announced_down.get(key) {
                 Some(announced_ms) => is_due(*announced_ms, HOUR_MS),
+                None if outage.awaits_answer(now_ms, timing.grace_ms) => false,
                 None if self.is_planned() || outage.is_in_transition && !has_failed => {
                     is_due(outage.noticed_ms, timing.long_grace_ms())
                 }

@@ -47,11 +47,20 @@ pub struct OpenOutage {
     pub is_local: bool,
     /// A start has failed here, which the status no longer shows during a retry.
     has_failed: bool,
+    /// Since when the group has been running here, without a result of the client's request.
+    #[serde(skip)]
+    asked_ms: Option<u64>,
 }
 
 impl OpenOutage {
     pub(super) fn is_first_attempt(&self) -> bool {
         self.is_in_transition && !self.has_failed
+    }
+
+    /// Returns whether the outage may be over, because a request of less than this age has no result yet.
+    pub(super) fn awaits_answer(&self, now_ms: u64, limit_ms: u64) -> bool {
+        self.asked_ms
+            .is_some_and(|asked_ms| now_ms.abs_diff(asked_ms) < limit_ms)
     }
 }
 
@@ -242,6 +251,8 @@ impl OutageWatch {
 
         if let Some(outage) = self.open.get_mut(&group.key) {
             group.label().clone_into(&mut outage.label);
+            let is_pending = answer == Some(&ClientAnswer::Pending);
+            outage.asked_ms = is_pending.then(|| outage.asked_ms.unwrap_or(now_ms));
             let is_on_trial = group.switchover.as_ref().is_some_and(|moving| {
                 matches!(moving.stage, MoveStage::Verifying | MoveStage::Returning)
             });
@@ -251,7 +262,7 @@ impl OutageWatch {
                 outage.is_uncertain = false;
                 return None;
             }
-            if answer == Some(&ClientAnswer::Pending) || is_on_trial && !is_here {
+            if is_pending || is_on_trial && !is_here {
                 outage.is_in_transition = true;
                 return None;
             }
@@ -333,6 +344,7 @@ impl OutageWatch {
                 .min(now_ms.saturating_sub(period.for_ms).max(answered_ms));
         }
         group.label().clone_into(&mut outage.label);
+        outage.asked_ms = None;
         outage.is_local |= was_here;
         outage.is_in_transition = availability != GroupAvailability::Down;
         outage.is_uncertain = is_cut_off(status)

@@ -6,7 +6,7 @@ use super::outage::server;
 use systole_protocol::FindingKind;
 use systole_protocol::health::ProblemCause;
 use systole_types::status::NodeStatus;
-use systole_types::{ClusterStatus, GroupId, NodeState};
+use systole_types::{ClusterStatus, GroupId, NodeName, NodeState};
 
 /// Returns the number of head starts that this node leaves to its peers. The active node goes first,
 /// unless it has missed a part of the incident.
@@ -117,8 +117,15 @@ fn cover_node_checks(incident: &mut Incident) {
     }
 }
 
+/// Only the active node may know that a group has failed and come back there, as during maintenance.
+fn has_unreported_outage(incident: &Incident, me: &NodeName) -> bool {
+    let mut outages = incident.interrupted.values();
+    incident.recovered_ms.is_some()
+        && outages.any(|outage| outage.to == *me && outage.from.as_ref() == Some(me))
+}
+
 /// Marks what a peer has reported as announced.
-pub fn apply_receipts(incident: &mut Incident, now_ms: u64, receipts: &[u32]) {
+pub fn apply_receipts(incident: &mut Incident, me: &NodeName, now_ms: u64, receipts: &[u32]) {
     let has = |state, key: &String| receipts.contains(&receipt(state, key));
     let mut is_mentioned = false;
     for symptom in &mut incident.symptoms {
@@ -147,9 +154,10 @@ pub fn apply_receipts(incident: &mut Incident, now_ms: u64, receipts: &[u32]) {
     if is_mentioned || knows_outage {
         incident.notifications = incident.notifications.max(1);
     }
-    let has_ended = receipts_of_end(incident)
-        .iter()
-        .all(|one| receipts.contains(one));
+    let has_ended = !has_unreported_outage(incident, me)
+        && receipts_of_end(incident)
+            .iter()
+            .all(|one| receipts.contains(one));
     let is_only_outage = !incident.has_fault() && !saw_peer_leave(incident);
     if knows_outage && is_only_outage || has_ended && !incident.is_local() {
         incident.ended_by_peer_ms = Some(now_ms);

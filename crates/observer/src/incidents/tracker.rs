@@ -239,7 +239,7 @@ impl IncidentTracker {
     /// Handles a peer's receipts for a delivered notification.
     pub fn record_receipts(&mut self, now_ms: u64, receipts: &[u32]) {
         for incident in &mut self.open {
-            sender::apply_receipts(incident, now_ms, receipts);
+            sender::apply_receipts(incident, &self.names.me, now_ms, receipts);
         }
     }
 

@@ -271,6 +271,22 @@ fn outage_lasts_until_the_clients_request_succeeds() {
 }
 
 #[test]
+fn group_is_not_called_down_before_a_slow_request_has_had_its_time() {
+    for (seconds, notifications) in [(8, 0), (12, 1)] {
+        let mut pair = Pair::new();
+        for node in &mut pair.nodes {
+            fails(&mut node.status);
+        }
+        pair.pass(8);
+
+        pair.start_on(BETA, StartCause::FailedOnPeer);
+        let answers = &mut pair.nodes[BETA].answers;
+        answers.insert(KEY.into(), ClientAnswer::Pending);
+        assert_eq!(pair.pass(seconds).len(), notifications);
+    }
+}
+
+#[test]
 fn no_outage_is_claimed_only_with_an_answer() {
     for (gets_answers, title) in [
         (true, "beta is unreachable; no outage"),
@@ -517,6 +533,30 @@ fn end_of_a_lesser_incident_does_not_swallow_the_all_clear() {
         &systole_observer::incidents::sender::receipts(&lesser),
     );
     assert_eq!(pair.pass(60).len(), 1);
+}
+
+#[test]
+fn end_of_an_incident_without_an_outage_does_not_swallow_one() {
+    let mut pair = Pair::new();
+    fails(&mut pair.nodes[ALPHA].status);
+    pair.pass(3);
+    pair.heal(ALPHA);
+    pair.pass(2);
+    let unaware = Incident {
+        is_closed: true,
+        interrupted: BTreeMap::new(),
+        ..pair.nodes[ALPHA].tracker.open[0].clone()
+    };
+    pair.nodes[ALPHA].tracker.record_receipts(
+        pair.now_ms,
+        &systole_observer::incidents::sender::receipts(&unaware),
+    );
+
+    let titles = pair.pass(60);
+    assert!(
+        matches!(titles[..], [only] if only.contains("(outage 3.0 s)")),
+        "{titles:?}"
+    );
 }
 
 #[test]
