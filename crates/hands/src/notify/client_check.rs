@@ -13,7 +13,7 @@ use systole_sys::wait::wall_ms;
 use systole_types::GroupId;
 use systole_types::time::ms;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between requests is a tenth of the time so far, within these limits.
@@ -94,7 +94,7 @@ async fn repeat(group: GroupId, observer: SharedObserver, routes: ClientRoutes) 
     observer.lock().record_answer(group, good);
 }
 
-/// Repeats an attempt until one succeeds, and returns when that one began. A slow one is not waited for,
+/// Repeats an attempt until one succeeds, and returns when the earliest good one began. A slow one is not waited for,
 /// because a single request may hang while the server answers all others.
 async fn first_success<A>(
     mut attempt: impl FnMut() -> A,
@@ -114,11 +114,25 @@ where
             continue;
         };
         let Some(why) = failure else {
-            return sent;
+            return earliest_success(sent, running).await;
         };
         report_failure(why);
         sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
+}
+
+/// A server that has only been slow answers the earlier requests at about the same time.
+async fn earliest_success(
+    mut earliest: Instant,
+    mut running: JoinSet<(Instant, Option<String>)>,
+) -> Instant {
+    let deadline = Instant::now() + PATIENCE_MIN;
+    while let Ok(Some(Ok((sent, failure)))) = timeout_at(deadline, running.join_next()).await {
+        if failure.is_none() {
+            earliest = earliest.min(sent);
+        }
+    }
+    earliest
 }
 
 async fn first_failure(group: GroupId, observer: &SharedObserver) -> Option<String> {
@@ -135,14 +149,14 @@ async fn first_failure(group: GroupId, observer: &SharedObserver) -> Option<Stri
 mod tests {
     use super::*;
 
-    /// Returns when the successful attempt began. Each attempt takes some seconds, and may fail.
+    /// Each attempt takes some milliseconds, and may fail.
     async fn outage_with(attempts: &[(u64, bool)]) -> Duration {
         let began = Instant::now();
         let mut attempts = attempts.iter().copied();
         let attempt = || {
-            let (seconds, fails) = attempts.next().unwrap_or((TIMEOUT.as_secs(), true));
+            let (length_ms, fails) = attempts.next().unwrap_or((ms(TIMEOUT), true));
             async move {
-                sleep(Duration::from_secs(seconds)).await;
+                sleep(Duration::from_millis(length_ms)).await;
                 fails.then(String::new)
             }
         };
@@ -151,9 +165,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn outage_ends_when_the_first_good_request_is_sent() {
-        let (hangs, is_refused, is_slow, works) = ((10, true), (0, true), (3, false), (0, false));
+        let (hangs, is_refused, is_slow, works) =
+            ((10_000, true), (0, true), (1500, false), (0, false));
         assert_eq!(outage_with(&[hangs, works]).await, PATIENCE_MIN);
         assert_eq!(outage_with(&[is_refused, works]).await, PAUSE_MIN);
-        assert_eq!(outage_with(&[is_slow, is_slow]).await, Duration::ZERO);
+        assert_eq!(outage_with(&[is_slow, works]).await, Duration::ZERO);
     }
 }
