@@ -9,6 +9,7 @@ use std::time::Duration;
 use systole_protocol::health::{VerdictInput, headline, verdict};
 use systole_protocol::{Finding, FindingDetail, FindingKind, ServiceFinding, ServiceState};
 use systole_supervisor::route::publication::ReaderAnswer;
+use systole_types::readiness::node::{GroupReadiness, ReadinessReason};
 use systole_types::{Input, Moment};
 
 #[test]
@@ -54,16 +55,22 @@ fn unfinished_checks_hide_no_warning_of_the_active_node() {
     pair.reload(&["nginx", "worker"]);
     pair.nodes[ALPHA].open_finding(Finding::new(FindingKind::Configuration, "changed"));
 
-    for (active, is_warning) in [(ALPHA, true), (BETA, false)] {
+    let warning = GroupReadiness::Warning(ReadinessReason {
+        key: Finding::new(FindingKind::Configuration, "").key(),
+        text: "changed".into(),
+    });
+    for (active, readiness) in [(ALPHA, warning), (BETA, GroupReadiness::Pending)] {
         pair.start_on(active);
         pair.start_check(ALPHA, &CheckWork::Machine);
         assert!(pair.nodes[ALPHA].has_changed());
         let inputs = pair.nodes[ALPHA].take_readiness();
-        let [Input::ReadinessChecked { readiness, .. }] = &inputs[..] else {
-            panic!("{inputs:?}");
-        };
-        assert_eq!(readiness.reason().is_some(), is_warning);
-        assert_eq!(readiness.is_ready(), is_warning);
+        assert_eq!(
+            inputs,
+            [Input::ReadinessChecked {
+                group: group_id(),
+                readiness
+            }]
+        );
     }
 }
 
