@@ -13,7 +13,7 @@ use systole_sys::wait::wall_ms;
 use systole_types::GroupId;
 use systole_types::time::ms;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between requests is a tenth of the time so far, within these limits.
@@ -109,15 +109,15 @@ where
         let (sent, failure) = (Instant::now(), attempt());
         running.spawn(async move { (sent, failure.await) });
 
-        let patience = (began.elapsed() / 2).clamp(PATIENCE_MIN, TIMEOUT);
-        let Ok(Some(Ok((sent, failure)))) = timeout(patience, running.join_next()).await else {
-            continue;
-        };
-        let Some(why) = failure else {
-            return earliest_success(sent, running).await;
-        };
-        report_failure(why);
-        sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        let mut next = sent + (began.elapsed() / 2).clamp(PATIENCE_MIN, TIMEOUT);
+        while let Ok(Some(Ok((sent, failure)))) = timeout_at(next, running.join_next()).await {
+            let Some(why) = failure else {
+                return earliest_success(sent, running).await;
+            };
+            report_failure(why);
+            next = next.min(Instant::now() + (began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
+        }
+        sleep_until(next).await;
     }
 }
 
@@ -160,7 +160,9 @@ mod tests {
                 fails.then(String::new)
             }
         };
-        first_success(attempt, drop).await - began
+        let sent = first_success(attempt, drop).await;
+        assert!(sent.elapsed() <= 2 * PATIENCE_MIN, "the success is late");
+        sent - began
     }
 
     #[tokio::test(start_paused = true)]
@@ -170,5 +172,9 @@ mod tests {
         assert_eq!(outage_with(&[hangs, works]).await, PATIENCE_MIN);
         assert_eq!(outage_with(&[is_refused, works]).await, PAUSE_MIN);
         assert_eq!(outage_with(&[is_slow, works]).await, Duration::ZERO);
+
+        let mut long_hang = vec![hangs; 12];
+        long_hang.push(works);
+        assert!(outage_with(&long_hang).await > TIMEOUT);
     }
 }
