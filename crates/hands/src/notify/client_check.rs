@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Without an answer, the next request follows after half the time so far, but no sooner than this.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const ANSWER_WAIT_MIN: Duration = Duration::from_secs(1);
 /// The longest time for which a notification waits for evidence, and the most groups that are asked.
 const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(1);
 const EVIDENCE_GROUPS_MAX: usize = 16;
@@ -109,7 +109,7 @@ where
         let (sent, failure) = (Instant::now(), attempt());
         running.spawn(async move { (sent, failure.await) });
 
-        let mut next = sent + (began.elapsed() / 2).clamp(PATIENCE_MIN, TIMEOUT);
+        let mut next = sent + (began.elapsed() / 2).clamp(ANSWER_WAIT_MIN, TIMEOUT);
         while let Ok(Some(Ok((sent, failure)))) = timeout_at(next, running.join_next()).await {
             let Some(why) = failure else {
                 return earliest_success(sent, running).await;
@@ -126,7 +126,7 @@ async fn earliest_success(
     mut earliest: Instant,
     mut running: JoinSet<(Instant, Option<String>)>,
 ) -> Instant {
-    let deadline = Instant::now() + PATIENCE_MIN;
+    let deadline = Instant::now() + ANSWER_WAIT_MIN;
     while let Ok(Some(Ok((sent, failure)))) = timeout_at(deadline, running.join_next()).await {
         if failure.is_none() {
             earliest = earliest.min(sent);
@@ -161,7 +161,7 @@ mod tests {
             }
         };
         let sent = first_success(attempt, drop).await;
-        assert!(sent.elapsed() <= 2 * PATIENCE_MIN, "the success is late");
+        assert!(sent.elapsed() <= 2 * ANSWER_WAIT_MIN, "the success is late");
         sent - began
     }
 
@@ -169,7 +169,7 @@ mod tests {
     async fn outage_ends_when_the_first_good_request_is_sent() {
         let (hangs, is_refused, is_slow, works) =
             ((10_000, true), (0, true), (1500, false), (0, false));
-        assert_eq!(outage_with(&[hangs, works]).await, PATIENCE_MIN);
+        assert_eq!(outage_with(&[hangs, works]).await, ANSWER_WAIT_MIN);
         assert_eq!(outage_with(&[is_refused, works]).await, PAUSE_MIN);
         assert_eq!(outage_with(&[is_slow, works]).await, Duration::ZERO);
 

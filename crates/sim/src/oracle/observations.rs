@@ -105,7 +105,7 @@ pub(crate) struct NodeObservations {
     /// `on_follower_since` records since when a group has stayed here although a peer is the
     /// leader.
     pub(super) leader_checks: BTreeMap<GroupId, LeaderState>,
-    /// The groups whose start was sent to a hands process that had died.
+    /// The groups whose start was sent after the hands process had died.
     pub(super) lost_starts: BTreeSet<usize>,
     pub(super) on_follower_since: BTreeMap<usize, u64>,
     /// The node's running time at the last reply from each ping node.
