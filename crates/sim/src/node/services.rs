@@ -4,7 +4,7 @@
 use crate::clock::SECOND;
 use crate::oracle::Invariant;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_types::{GroupCondition, JobId, JobOutcome};
+use systole_types::{GroupCondition, JobId, JobKind, JobOutcome};
 
 /// The shortest and longest time in milliseconds until an HTTP health check detects a hang.
 const HANG_DETECTION_MS: (u64, u64) = (10_000, 20_000);
@@ -113,10 +113,14 @@ impl SimWorld {
     ) {
         let node = &self.nodes[index];
         let resource = &node.resources[group];
+        // The supervisor goes on monitoring during an inspection.
+        let is_in_job = resource
+            .job
+            .is_some_and(|(_, kind)| kind != JobKind::Inspect);
         if !node.hands_up
             || node.hands_incarnation != hands_incarnation
             || resource.down != Some(down)
-            || resource.job.is_some()
+            || is_in_job
             || resource.found == GroupCondition::Stopped && !self.is_warm(group)
         {
             return;
