@@ -420,7 +420,10 @@ impl InvariantOracle {
                 beat: Some(beat), ..
             } => beat.claims.iter().map(|c| (c.group, c.state)).collect(),
             MessageBody::ShutDone => Vec::new(),
-            _ => return,
+            _ => {
+                self.observations[to].other_message_at.insert(from, now);
+                return;
+            }
         };
         // A large jump in the sequence number is treated like a restart of the sender, which is not
         // trusted at once.

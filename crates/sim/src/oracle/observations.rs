@@ -94,6 +94,8 @@ pub(crate) struct NodeObservations {
     /// When a frame in each peer's name was last rejected. Such a frame shows that its sender is
     /// alive and may still run groups.
     pub(crate) rejected_at: BTreeMap<usize, u64>,
+    /// When each peer's newest message other than a heartbeat arrived. It ends a silence too.
+    pub(crate) other_message_at: BTreeMap<usize, u64>,
     /// The results of probing each peer's host since its last message or reply, with the node's
     /// running time.
     host_probes: BTreeMap<usize, Vec<(u64, HostCheckResult)>>,

@@ -285,17 +285,16 @@ impl SimWorld {
             let away = beat
                 .and_then(|beat| beat.back_within_ms)
                 .map_or(0, |ms| u64::from(ms) * MS);
-            let unread = self.oracle.observations[index]
-                .rejected_at
-                .get(&other)
-                .copied()
-                .unwrap_or_default();
+            let observed = &self.oracle.observations[index];
+            let rejected = observed.rejected_at.get(&other);
+            let last_sign = rejected.max(observed.other_message_at.get(&other));
+            let silent_since = last_sign.map_or(received, |at| received.max(*at));
             // If only a shutdown message has arrived from the peer, and no heartbeat, the node
             // waits for it as at start-up.
             let known = self.oracle.claims[index].peer_claim(other, id).is_some();
             return known
                 && self.would_have_quorum(index, other)
-                && self.now - received.max(unread) > dead.max(away) / 100 * 102;
+                && self.now - silent_since > dead.max(away) / 100 * 102;
         }
         let held = self.oracle.claims[index]
             .peer_claim(other, id)
