@@ -35,6 +35,7 @@ pub(crate) use silence::{
 };
 pub(crate) use window::{ACK_EVERY, ReceiveWindow, SequencePosition};
 
+use crate::cluster::RuleContext;
 use crate::small_map::SmallMap;
 use failed_stops::FailedStops;
 use fence_state::PeerFencing;
@@ -47,6 +48,7 @@ use systole_types::api::decision::SilenceTimeline;
 use systole_types::message::NodeState;
 use systole_types::message::beat::{Beat, Claim, ClaimState, Fitness};
 use systole_types::names::{Generation, GroupId, LinkName, NodeName, Sequence};
+use systole_types::settings::rules::Rules;
 use systole_types::settings::timing::Timing;
 use systole_types::status::TimeoutReason;
 use systole_types::time::Moment;
@@ -87,6 +89,15 @@ pub(crate) struct LastContact {
     /// The host check that tells whether the peer's host is up although its daemon is silent.
     #[serde(default)]
     host_check: Option<HostCheckState>,
+    #[serde(default)]
+    held: Option<HeldMessage>,
+}
+
+/// The newest message of the peer's known daemon that is held back until a heartbeat arrives.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct HeldMessage {
+    number: Sequence,
+    silence: SilenceTimer,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -163,6 +174,7 @@ impl Peer {
                 silence: SilenceTimer::starting(now),
                 requests: HeartbeatRequests::default(),
                 host_check: None,
+                held: None,
             },
             links: PeerLinks::unseen(links, now),
             host_probe: HostProbeState::default(),
@@ -238,12 +250,31 @@ impl Peer {
             silence,
             requests: HeartbeatRequests::default(),
             host_check: None,
+            held: None,
         };
         self.rejected.streak = None;
         self.host_probe.outage = None;
         self.known_off = false;
         self.remembered = false;
         self.fencing.record_contact();
+    }
+
+    /// Records that a message was held back. Only a rising number counts, so that replays cannot
+    /// delay a failover for ever.
+    fn record_held_message(&mut self, number: Sequence, now: Moment) {
+        if self.contact.held.is_none_or(|held| held.number < number) {
+            let silence = SilenceTimer::starting(now);
+            self.contact.held = Some(HeldMessage { number, silence });
+        }
+    }
+
+    /// Whether a message that is held back has shown the peer to be alive within deadtime.
+    pub(crate) fn has_recent_held_message(&self, cx: RuleContext<'_>) -> bool {
+        let Some(held) = self.contact.held else {
+            return false;
+        };
+        cx.settings.rules.include(Rules::LateEvidence)
+            && !cx.clock.due(held.silence.reaches(cx.deadtime()))
     }
 
     /// Records that the peer has acknowledged our messages. The group states that it now reports
@@ -384,6 +415,9 @@ impl Peer {
 
     pub(crate) fn discount_stall(&mut self, now: Moment, stall: Duration, long: bool) {
         self.contact.silence.discount_stall(now, stall, long);
+        if let Some(held) = &mut self.contact.held {
+            held.silence.discount_stall(now, stall, long);
+        }
         self.links.discount_stall(now, stall, long);
         // No heartbeat requests were sent during our stall, so restart all checks.
         if let Some(outage) = &mut self.host_probe.outage {

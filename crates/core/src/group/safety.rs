@@ -308,9 +308,10 @@ impl SafetyCheck<'_> {
         matches!(
             self.arp,
             ArpProbeProgress::Finished(ArpProbeResult::Answered { .. })
-        ) || !cluster
-            .clock
-            .due(peer.contact.silence.reaches(cluster.deadtime() * 2))
+        ) || peer.has_recent_held_message(cluster.context())
+            || !cluster
+                .clock
+                .due(peer.contact.silence.reaches(cluster.deadtime() * 2))
     }
 
     fn examine(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
@@ -375,6 +376,9 @@ impl SafetyCheck<'_> {
         }
         if needs_lease {
             return Err(StartBlocker::NeedsLease { silent: name() });
+        }
+        if peer.has_recent_held_message(cluster.context()) {
+            return Err(StartBlocker::NotConfirmed { by: name() });
         }
 
         self.check_own_network(peer)?;

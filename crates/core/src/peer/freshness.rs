@@ -32,6 +32,8 @@ pub(crate) enum MessageFreshness {
     /// Suggests that the peer restarted, or is far ahead in sequence. One such message from a live
     /// peer is not trusted.
     Unconfirmed,
+    /// Follows a long gap, and is no heartbeat. It is held back, but shows that the peer is alive.
+    AfterGap,
 }
 
 impl Peer {
@@ -150,6 +152,13 @@ impl Cluster {
             self.sender.send_now();
         }
         self.try_candidate(&from);
+    }
+
+    pub(super) fn on_message_after_gap(&mut self, link: &LinkName, message: Message) {
+        if let (Some(peer), Some(number)) = (self.peers.get_mut(&message.from), message.sequence) {
+            peer.record_held_message(number, self.clock.now);
+        }
+        self.on_unconfirmed_message(link, message);
     }
 
     /// Processes a peer's messages that followed a large gap in sequence numbers, and so had to
@@ -385,7 +394,7 @@ pub(super) fn freshness(cx: RuleContext<'_>, message: &Message) -> MessageFreshn
                 SequencePosition::Next
                     if !has_heartbeat && !peer.incarnation.window.is_near(sequence) =>
                 {
-                    MessageFreshness::Unconfirmed
+                    MessageFreshness::AfterGap
                 }
                 SequencePosition::Next => MessageFreshness::New,
             }

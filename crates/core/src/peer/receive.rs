@@ -62,6 +62,7 @@ impl Cluster {
                 self.accept_late(message);
             }
             MessageFreshness::Unconfirmed => self.on_unconfirmed_message(link, message),
+            MessageFreshness::AfterGap => self.on_message_after_gap(link, message),
             MessageFreshness::New => {
                 self.seen_on(&message.from, link, message.sequence);
                 let from = message.from.clone();
