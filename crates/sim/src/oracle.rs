@@ -398,12 +398,13 @@ impl InvariantOracle {
         }
         let known = &mut self.received[to][from];
         // Count the sender's generation (start counter) as known only if a heartbeat carried it,
-        // not if it was merely read from disk.
+        // not if it was merely read from disk. The node may have rejected a doubted heartbeat.
         let latest = &self.latest[to][from];
-        let before = latest
-            .beat
-            .as_ref()
-            .map_or(Generation::default(), |_| latest.number.0);
+        let before = if latest.beat.is_some() && latest.number > self.doubted[to][from] {
+            latest.number.0
+        } else {
+            Generation::default()
+        };
         let known_generation = known.as_ref().map_or(before, |known| known.number.0);
         // A shutdown message that follows a restart or too many missed messages takes effect only
         // once a heartbeat has arrived.
