@@ -160,6 +160,16 @@ impl SimWorld {
             || node.hands_incarnation != hands_incarnation
             || node.paused_until.is_some()
             || node.legacy;
+        if !excused && resource.down == Some(down) && self.awaits_adoption(index, group) {
+            let deadline = ScheduledEvent::ReactionDeadline {
+                node: index,
+                hands_life: hands_incarnation,
+                group,
+                down,
+            };
+            return self.push(self.now + REACTION_NS, deadline);
+        }
+
         // A failed stop leaves the service as it is.
         let stuck = resource.faults.stop_fails > 0
             || resource.faults.hangs > 0

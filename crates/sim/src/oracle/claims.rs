@@ -234,16 +234,28 @@ impl SimWorld {
         }
     }
 
+    /// Returns whether the claim can be that of a group which the previous daemon left running, and
+    /// whose addresses have not expired.
+    fn is_leftover_claim(&self, index: usize, claim: &Claim) -> bool {
+        let until = self.oracle.observations[index].leftovers.get(&claim.group);
+        claim.state == ClaimState::Stopping
+            && until.is_some_and(|until| self.nodes[index].clock.shows(self.now).0 < *until)
+    }
+
+    /// Returns whether a new daemon has yet to learn from its peers that it may keep the group.
+    pub(crate) fn awaits_adoption(&self, index: usize, group: usize) -> bool {
+        let claim = self.oracle.claims[index].own_claim(self.plan.groups()[group].id);
+        self.nodes[index].resources[group].job.is_none()
+            && claim.is_some_and(|claim| self.is_leftover_claim(index, claim))
+    }
+
     /// Checks that a job exists for a group that is claimed as starting or stopping.
     fn check_work(&mut self, index: usize, group: usize, claim: &Claim) {
         let node = &self.nodes[index];
         let under_way = matches!(claim.state, ClaimState::Starting | ClaimState::Stopping);
         // A group left running by the previous daemon is reported as stopping, without a job, while
         // the node waits for its peers. That is allowed until the group's addresses expire.
-        let awaits_peers = claim.state == ClaimState::Stopping && {
-            let until = self.oracle.observations[index].leftovers.get(&claim.group);
-            until.is_some_and(|until| node.clock.shows(self.now).0 < *until)
-        };
+        let awaits_peers = self.is_leftover_claim(index, claim);
         // The supervisor stops a removed group without a job.
         let is_removed = !self.is_configured(index, group);
         let excused = awaits_peers || is_removed || self.is_in_maintenance(index);
