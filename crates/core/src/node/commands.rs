@@ -8,15 +8,17 @@ use crate::group::{ManagedGroup, MoveOrder, placement};
 use crate::legacy;
 use crate::node::maintenance::commands as maintenance;
 use crate::node::maintenance::commands::refuses_to_move;
+use crate::node::progress::serving_node;
 use crate::node::requests::{MOVE_TIMEOUT, MoveDirection, OverrideGoal, PendingMove};
 use crate::node::{LifecycleStage, report, restart};
 use crate::peer::{Peer, PeerPresence};
-use crate::replica::GrantOverride;
+use crate::replica::{GrantOverride, replica_status};
 use systole_types::api::command::SuggestedCommand::Undrain;
 use systole_types::api::input::{ClusterRequest, ClusterResponse, GroupSelection, RequestId};
 use systole_types::api::output::{Event, Output};
 use systole_types::message::beat::ClaimState;
 use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 use systole_types::time::Moment;
 
 /// Maximum number of move requests in progress. Further ones are refused.
@@ -80,7 +82,10 @@ impl Cluster {
                     _ => order_away(self, id, &held, None),
                 }
             }
-            ClusterRequest::Takeover { which } => self.take_over(id, which),
+            ClusterRequest::Takeover { which } => {
+                let absent = self.select_for_takeover(which);
+                self.take_over(id, which, &absent)
+            }
             ClusterRequest::TakeoverNow => self.take_over_now(id, GrantOverride::PeerIsOff),
             ClusterRequest::AcceptLoss => self.take_over_now(id, GrantOverride::AcceptLoss),
             ClusterRequest::Outdate { group } => self.on_outdate_request(id, &group),
@@ -116,8 +121,26 @@ impl Cluster {
         id: RequestId,
         grant_override: GrantOverride,
     ) -> Option<ClusterResponse> {
+        // The status recommends this command for data that wait, so no other group may block it.
+        let skips_unfit = self.settings.rules.include(Rules::LateEvidence)
+            && (0..self.groups.len()).any(|index| are_data_waiting(self, index));
         self.set_grant_override(Some(grant_override));
-        let answer = self.take_over(id, GroupSelection::All);
+
+        let mut absent = self.select_for_takeover(GroupSelection::All);
+        let selected = absent.len();
+        if skips_unfit {
+            absent.retain(|&index| {
+                self.groups[index].replica.is_some() || why_unfit(self, index).is_none()
+            });
+        }
+        let answer = if absent.is_empty() && selected > 0 {
+            let me = &self.settings.me;
+            let said = format!("all groups that can run on {me} already run there");
+            Some(ClusterResponse::Done { said })
+        } else {
+            self.take_over(id, GroupSelection::All, &absent)
+        };
+
         // Mark peers as powered off only if the command was accepted, so that a refused command has
         // no later effect.
         if answer.is_none() {
@@ -134,24 +157,36 @@ impl Cluster {
         answer
     }
 
-    fn take_over(&mut self, id: RequestId, which: GroupSelection) -> Option<ClusterResponse> {
+    /// Pins the selected groups that run here, and returns the others.
+    fn select_for_takeover(&mut self, which: GroupSelection) -> Vec<usize> {
         matching(self, which, |_, _| true)
             .into_iter()
             .for_each(|index| self.pin_group(index));
         let mut absent = matching(self, which, |c, i| !c.groups[i].claim_state().runs());
-        // Skip groups that failed to stop here, unless no other group is selected: then the
-        // response reports them.
-        let stuck = |i: &usize| self.groups[*i].claim_state() == ClaimState::Blocked;
+        // Skip groups that failed to stop here or may not run here, unless no other group is
+        // selected: then the response reports them.
+        let stuck = |i: &usize| {
+            self.groups[*i].claim_state() == ClaimState::Blocked || is_excluded(self, *i)
+        };
         if !absent.iter().all(stuck) {
             absent.retain(|i| !stuck(i));
         }
+        absent
+    }
+
+    fn take_over(
+        &mut self,
+        id: RequestId,
+        which: GroupSelection,
+        absent: &[usize],
+    ) -> Option<ClusterResponse> {
         // A legacy peer cannot hand over a group that is still stopping or blocked on this node.
         let elsewhere = absent
             .iter()
             .any(|i| !self.groups[*i].claim_state().is_held());
         match self.legacy_peer() {
-            Some(_) if elsewhere => take_from_legacy_peer(self, id, which, &absent),
-            _ => order_here(self, id, &absent),
+            Some(_) if elsewhere => take_from_legacy_peer(self, id, which, absent),
+            _ => order_here(self, id, absent),
         }
     }
 
@@ -174,6 +209,14 @@ impl Cluster {
             self.apply_step(index, step);
         }
     }
+}
+
+/// Returns whether a replicated group runs nowhere, or its commits wait on this node.
+fn are_data_waiting(cluster: &Cluster, index: usize) -> bool {
+    let Some(replica) = replica_status(cluster, index) else {
+        return false;
+    };
+    replica.frozen.is_some() || serving_node(cluster, index).is_none()
 }
 
 /// A drained node keeps the groups that may run nowhere else, so that they do not hold up the others.
@@ -477,9 +520,19 @@ fn refuse_unfit(cluster: &Cluster, groups: &[usize]) -> Option<ClusterResponse> 
     })
 }
 
+/// Returns whether `#@ nodes=` does not allow the group on this node.
+fn is_excluded(cluster: &Cluster, index: usize) -> bool {
+    let settings = &cluster.settings;
+    settings.rules.include(Rules::LateEvidence)
+        && cluster.groups[index].settings.rank(&settings.me).is_none()
+}
+
 /// Returns the first reason why the group cannot be moved to this node.
 fn why_unfit(cluster: &Cluster, index: usize) -> Option<String> {
     let group = &cluster.groups[index];
+    if is_excluded(cluster, index) {
+        return Some("`#@ nodes=` in haresources does not allow that".to_owned());
+    }
     if let Some(obstacle) = cluster.obstacle(index) {
         return Some(refusals::unfit(group, obstacle));
     }
