@@ -323,7 +323,11 @@ impl Cluster {
         let now = self.clock.now;
         match safety::examine(self, index) {
             Ok(proof) => {
-                let sent = placement::is_sent_here(&self.groups[index], &proof, self);
+                // The first start has used up the operator's order, but its retry serves that too.
+                let is_retry_for_operator = self.settings.rules.include(Rules::LateEvidence)
+                    && self.requests.await_here(index);
+                let sent = is_retry_for_operator
+                    || placement::is_sent_here(&self.groups[index], &proof, self);
                 if self.groups[index].is_ordered_here() {
                     self.accept_reach(index);
                 }

@@ -33,6 +33,15 @@ impl OperatorRequests {
             || overrides.any(|request| request.goal.group() == Some(index))
     }
 
+    /// Returns whether a command that will report success still waits for the group to run here.
+    pub(crate) fn await_here(&self, index: usize) -> bool {
+        self.pending.iter().any(|request| {
+            request.direction == MoveDirection::Here
+                && request.groups.iter().any(|(group, _)| *group == index)
+                && request.failure_of(index).is_none()
+        })
+    }
+
     /// Replaces the index of each group.
     pub(super) fn renumber(&mut self, new_index: impl Fn(usize) -> usize) {
         for request in &mut self.pending {
