@@ -521,7 +521,7 @@ fn is_failover_needless(group: &ManagedGroup, cluster: &Cluster) -> bool {
         && group
             .hold()
             .is_some_and(|hold| !hold.up && hold.failback_pending)
-        && is_before_deadtime(group, cluster)
+        && is_fast_failover_within(group, cluster, cluster.deadtime())
         && !cluster.overrides.is_drained(&home.name)
         && home.would_take(group.settings.id)
         && home
@@ -530,16 +530,16 @@ fn is_failover_needless(group: &ManagedGroup, cluster: &Cluster) -> bool {
         && !group.others.crashes.knows(&home.name)
 }
 
-/// Returns whether fast failure detection caused the last start, and `deadtime` would not have
-/// expired yet.
-fn is_before_deadtime(group: &ManagedGroup, cluster: &Cluster) -> bool {
+/// Returns whether fast failure detection caused the last start, and the silence that led to it
+/// began less than `limit` ago.
+fn is_fast_failover_within(group: &ManagedGroup, cluster: &Cluster, limit: Duration) -> bool {
     let Some(silence) = group.explanation.decision.silence else {
         return false;
     };
     silence.limit == Some(TimeoutReason::HostProbeFailed)
         && silence
             .last_heard
-            .is_some_and(|at| cluster.clock.now.since(at) < cluster.deadtime())
+            .is_some_and(|at| cluster.clock.now.since(at) < limit)
 }
 
 /// Returns the previously active node if it is back while the group is still starting here. It has
@@ -548,9 +548,14 @@ fn returned_with_services<'a>(group: &ManagedGroup, cluster: &'a Cluster) -> Opt
     let settings = &group.settings;
     let is_cold_start =
         settings.stateless && !settings.warm && group.claim_state() == ClaimState::Starting;
+    // Without fast detection, the start would have begun a little after deadtime, with the vote.
+    let mut limit = cluster.deadtime();
+    if cluster.settings.rules.include(Rules::LateEvidence) {
+        limit += cluster.keepalive().min(cluster.deadtime() / 4);
+    }
     if !is_cold_start
         || !group.is_contestable(&cluster.settings)
-        || !is_before_deadtime(group, cluster)
+        || !is_fast_failover_within(group, cluster, limit)
     {
         return None;
     }

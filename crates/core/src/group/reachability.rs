@@ -130,25 +130,32 @@ impl Cluster {
         self.groups[index].reach.note(more, deadtime, now);
     }
 
-    /// Remembers that a peer reaches fewer hosts while it stops the group. It may have recovered by the
-    /// end of the stop, which would then look like an operator's move.
+    /// Remembers that a peer reaches fewer hosts just before or while it stops the group. It may have
+    /// recovered by the end of the stop, which would then look like an operator's move.
     pub(super) fn watch_reach_of_releaser(&mut self, index: usize) {
         let group = &self.groups[index];
-        if group.others.stopping_since.is_none() || !group.is_free() {
+        if !group.is_free() || !self.settings.rules.include(Rules::LateEvidence) {
             self.groups[index].others.releaser_lacked = None;
             return;
         }
-        if !self.settings.rules.include(Rules::LateEvidence) {
-            return;
-        }
 
-        let is_stopping = |peer: &&Peer| {
-            peer.claim(group.settings.id)
-                .is_some_and(|claim| claim.state == ClaimState::Stopping)
+        // The heartbeat that announces the stop can be lost on the very port that has failed.
+        let is_stopping = group.others.stopping_since.is_some();
+        let state = if is_stopping {
+            ClaimState::Stopping
+        } else {
+            ClaimState::Running
         };
-        let releaser = self.peers.values().find(is_stopping);
-        if let Some(hosts) = releaser.and_then(|peer| self.hosts_lacked_by(peer, group)) {
-            self.groups[index].others.releaser_lacked = Some(hosts);
+        let is_releaser = |peer: &&Peer| {
+            peer.claim(group.settings.id)
+                .is_some_and(|claim| claim.state == state)
+        };
+        let Some(releaser) = self.peers.values().find(is_releaser) else {
+            return;
+        };
+        let lacked = self.hosts_lacked_by(releaser, group);
+        if lacked.is_some() || !is_stopping {
+            self.groups[index].others.releaser_lacked = lacked;
         }
     }
 
