@@ -20,6 +20,7 @@ pub(crate) use requests::{
 };
 pub(crate) use roles::plan_role;
 
+use crate::cluster::Cluster;
 use crate::peer::Peer;
 use grant_state::GrantState;
 use serde::{Deserialize, Serialize};
@@ -136,11 +137,11 @@ impl LocalReplica {
     }
 
     /// The state of the local replica, to be sent in this node's heartbeat.
-    pub(crate) fn report(&self) -> Option<ReplicaReport> {
+    pub(crate) fn report(&self, cluster: &Cluster) -> Option<ReplicaReport> {
         self.settings.reports.then(|| ReplicaReport {
             replica: self.settings.id,
             primary: self.observed.is_primary,
-            data: self.data(),
+            data: self.data().filter(|_| !self.withholds_position(cluster)),
             detail: self
                 .observed
                 .facts

@@ -127,7 +127,7 @@ impl Cluster {
             replicas: self
                 .context()
                 .replicas()
-                .filter_map(LocalReplica::report)
+                .filter_map(|replica| replica.report(self))
                 .collect(),
             checks: self
                 .groups

@@ -3,9 +3,9 @@
 //! of the log. A comparison never replaces the grant. See types/src/replication.rs for how two data
 //! states are ordered.
 
-use super::{GrantOverride, LocalReplica};
+use super::{GrantOverride, GrantPersistence, LocalReplica};
 use crate::clock::CoreClock;
-use crate::cluster::RuleContext;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::ManagedGroup;
 use crate::peer::Peer;
 use std::time::Duration;
@@ -132,6 +132,17 @@ impl LocalReplica {
             DataComparison::Ahead | DataComparison::Equal
         );
         is_named && has_everything && !self.is_origin() && self.is_comparing(group, peer)
+    }
+
+    /// Whether to hide the local log position, so that a peer without a record cannot reclaim the grant.
+    /// An unconfirmed write may yet replace the announced record with one that lets this node write.
+    pub(super) fn withholds_position(&self, cluster: &Cluster) -> bool {
+        let partner = cluster.context().partner();
+        let theirs = partner.and_then(|peer| self.announcement_of(peer));
+        cluster.settings.rules.include(Rules::LateEvidence)
+            && !matches!(cluster.grant_store, GrantPersistence::Written)
+            && self.grant.is_stale()
+            && theirs.is_none_or(|theirs| theirs.term.number == 0)
     }
 
     fn compare(&self, peer: &Peer, in_sync: bool) -> DataComparison {
