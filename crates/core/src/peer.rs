@@ -35,7 +35,6 @@ pub(crate) use silence::{
 };
 pub(crate) use window::{ACK_EVERY, ReceiveWindow, SequencePosition};
 
-use crate::cluster::RuleContext;
 use crate::small_map::SmallMap;
 use failed_stops::FailedStops;
 use fence_state::PeerFencing;
@@ -48,7 +47,6 @@ use systole_types::api::decision::SilenceTimeline;
 use systole_types::message::NodeState;
 use systole_types::message::beat::{Beat, Claim, ClaimState, Fitness};
 use systole_types::names::{Generation, GroupId, LinkName, NodeName, Sequence};
-use systole_types::settings::rules::Rules;
 use systole_types::settings::timing::Timing;
 use systole_types::status::TimeoutReason;
 use systole_types::time::Moment;
@@ -257,24 +255,6 @@ impl Peer {
         self.known_off = false;
         self.remembered = false;
         self.fencing.record_contact();
-    }
-
-    /// Records that a message was held back. Only a rising number counts, so that replays cannot
-    /// delay a failover for ever.
-    fn record_held_message(&mut self, number: Sequence, now: Moment) {
-        if self.contact.held.is_none_or(|held| held.number < number) {
-            let silence = SilenceTimer::starting(now);
-            self.contact.held = Some(HeldMessage { number, silence });
-        }
-    }
-
-    /// Whether a message that is held back has shown the peer to be alive within deadtime.
-    pub(crate) fn has_recent_held_message(&self, cx: RuleContext<'_>) -> bool {
-        let Some(held) = self.contact.held else {
-            return false;
-        };
-        cx.settings.rules.include(Rules::LateEvidence)
-            && !cx.clock.due(held.silence.reaches(cx.deadtime()))
     }
 
     /// Records that the peer has acknowledged our messages. The group states that it now reports

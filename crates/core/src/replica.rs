@@ -20,7 +20,6 @@ pub(crate) use requests::{
 };
 pub(crate) use roles::plan_role;
 
-use crate::cluster::Cluster;
 use crate::peer::Peer;
 use grant_state::GrantState;
 use serde::{Deserialize, Serialize};
@@ -29,9 +28,7 @@ use systole_types::grant::{
     GrantAnnouncement, GrantRecord, GrantRecords, GrantTerm, ReplicaInstruction, ReplicaSettings,
     SyncState,
 };
-use systole_types::replication::{
-    DataState, DetailKind, ReplicaDetail, ReplicaFacts, ReplicaReport,
-};
+use systole_types::replication::{DataState, DetailKind, ReplicaFacts, ReplicaReport};
 use systole_types::time::Moment;
 use systole_types::vote::NodeIndex;
 
@@ -134,21 +131,6 @@ impl LocalReplica {
 
     pub(crate) fn announcement(&self) -> GrantAnnouncement {
         self.grant.announcement(self.settings.id)
-    }
-
-    /// The state of the local replica, to be sent in this node's heartbeat.
-    pub(crate) fn report(&self, cluster: &Cluster) -> Option<ReplicaReport> {
-        self.settings.reports.then(|| ReplicaReport {
-            replica: self.settings.id,
-            primary: self.observed.is_primary,
-            data: self.data().filter(|_| !self.withholds_position(cluster)),
-            detail: self
-                .observed
-                .facts
-                .as_ref()
-                .and_then(|facts| facts.main_detail().or(facts.details.first()))
-                .map(ReplicaDetail::shortened),
-        })
     }
 
     /// The state that the peer reports for its replica, if the peer is alive.

@@ -7,14 +7,16 @@ use crate::clock::CoreClock;
 use crate::cluster::{Cluster, RuleContext, borrow_context};
 use crate::node::FAST_INTERVAL;
 use crate::peer::candidate::JUMP_MAX;
-use crate::peer::{Peer, PeerPresence, PendingIncarnation, SequencePosition};
+use crate::peer::{
+    HeldMessage, Peer, PeerPresence, PendingIncarnation, SequencePosition, SilenceTimer,
+};
 use std::time::Duration;
 use systole_types::api::output::{Event, Output};
 use systole_types::message::{Message, MessageBody};
 use systole_types::names::{GroupId, LinkName, NodeName, Sequence};
 use systole_types::settings::Failback;
 use systole_types::settings::rules::Rules;
-use systole_types::time::ms;
+use systole_types::time::{Moment, ms};
 
 /// The rate limit for reporting messages from earlier runs of a peer's daemon, which an attacker
 /// could replay at will.
@@ -54,6 +56,24 @@ impl Peer {
             .links()
             .any(|(_, newest)| newest.0.saturating_sub(last.0) > JUMP_MAX);
         (Some(candidate.generation()) == self.incarnation.generation && !far).then_some(candidate)
+    }
+
+    /// Records that a message was held back. Only a rising number counts, so that replays cannot
+    /// delay a failover for ever.
+    fn record_held_message(&mut self, number: Sequence, now: Moment) {
+        if self.contact.held.is_none_or(|held| held.number < number) {
+            let silence = SilenceTimer::starting(now);
+            self.contact.held = Some(HeldMessage { number, silence });
+        }
+    }
+
+    /// Whether a message that is held back has shown the peer to be alive within deadtime.
+    pub(crate) fn has_recent_held_message(&self, cx: RuleContext<'_>) -> bool {
+        let Some(held) = self.contact.held else {
+            return false;
+        };
+        cx.settings.rules.include(Rules::LateEvidence)
+            && !cx.clock.due(held.silence.reaches(cx.deadtime()))
     }
 
     /// Whether the peer's sequence number is known well enough to rule out a large jump, unless the

@@ -12,7 +12,7 @@ use std::time::Duration;
 use systole_types::api::command::SuggestedCommand::{AcceptLoss, ShowStatus};
 use systole_types::grant::{GrantArbiter, GrantRequest, SyncState};
 use systole_types::message::beat::Fitness;
-use systole_types::replication::{DataComparison, DetailKind};
+use systole_types::replication::{DataComparison, DetailKind, ReplicaDetail, ReplicaReport};
 use systole_types::settings::rules::Rules;
 
 /// A database that starts at boot reports its position, or its crash recovery, within this time.
@@ -134,9 +134,24 @@ impl LocalReplica {
         is_named && has_everything && !self.is_origin() && self.is_comparing(group, peer)
     }
 
+    /// The state of the local replica, to be sent in this node's heartbeat.
+    pub(crate) fn report(&self, cluster: &Cluster) -> Option<ReplicaReport> {
+        self.settings.reports.then(|| ReplicaReport {
+            replica: self.settings.id,
+            primary: self.observed.is_primary,
+            data: self.data().filter(|_| !self.withholds_position(cluster)),
+            detail: self
+                .observed
+                .facts
+                .as_ref()
+                .and_then(|facts| facts.main_detail().or(facts.details.first()))
+                .map(ReplicaDetail::shortened),
+        })
+    }
+
     /// Whether to hide the local log position, so that a peer without a record cannot reclaim the grant.
     /// An unconfirmed write may yet replace the announced record with one that lets this node write.
-    pub(super) fn withholds_position(&self, cluster: &Cluster) -> bool {
+    fn withholds_position(&self, cluster: &Cluster) -> bool {
         let partner = cluster.context().partner();
         let theirs = partner.and_then(|peer| self.announcement_of(peer));
         cluster.settings.rules.include(Rules::LateEvidence)
