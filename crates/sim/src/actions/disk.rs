@@ -158,6 +158,12 @@ impl SimWorld {
         if !fails {
             node.disk.generation = known.generation;
         }
+        // The node agrees on a rule without the record that it cannot read. If it cannot replace that
+        // record either, its next start is like one from a backup.
+        let hides_record = |stored: QuorumRecord| stored.number != QuorumRecord::UNKNOWN.number;
+        if faults.unreadable > 0 && node.disk.quorum_record.is_some_and(hides_record) {
+            self.witness.damaged_records.insert(index);
+        }
         if faults.unreadable > 0 || self.witness.damaged_records.contains(&index) {
             self.witness.misled_at = Some(self.now);
         }

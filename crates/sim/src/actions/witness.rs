@@ -35,7 +35,7 @@ pub(crate) struct SimWitness {
     /// When a node last started without its quorum record, or the witness store created an entry
     /// twice or lost a write. `None` once the nodes have agreed again.
     pub(crate) misled_at: Option<u64>,
-    /// The nodes whose quorum record on disk is not the one that they last wrote.
+    /// The nodes whose quorum record on disk is not the one that they last followed.
     pub(crate) damaged_records: BTreeSet<usize>,
 }
 
