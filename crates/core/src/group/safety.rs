@@ -282,11 +282,11 @@ impl SafetyCheck<'_> {
         if cluster.rule() != QuorumRule::Majority {
             return None;
         }
-        let evidence = self
-            .examine(releaser)
-            .ok()
-            .filter(|evidence| matches!(evidence, StartEvidence::Released { .. }))?;
-        if self.may_still_have_addresses(silent) && !self.group.is_ordered_here() {
+        let evidence = self.examine(releaser).ok()?;
+        let StartEvidence::Released { because, .. } = evidence else {
+            return None;
+        };
+        if self.may_still_have_addresses(silent, because) && !self.group.is_ordered_here() {
             return None;
         }
 
@@ -295,23 +295,18 @@ impl SafetyCheck<'_> {
         is_safe.then_some(evidence)
     }
 
-    /// Returns whether a dead peer has held the group recently, or its addresses have answered ever since.
-    fn may_still_have_addresses(&self, peer: &Peer) -> bool {
-        let cluster = self.cluster;
-        let last_claim = peer.last_claim(self.group.settings.id);
-        if !cluster.settings.rules.include(Rules::LateEvidence)
-            || !last_claim.is_some_and(|claim| claim.state.is_held())
-        {
+    /// Returns whether the dead peer may still have the addresses of a released group. The releasing
+    /// node may be cut off from that peer, so a group that has failed there waits for new probes.
+    fn may_still_have_addresses(&self, dead: &Peer, because: ReleaseReason) -> bool {
+        if !self.cluster.settings.rules.include(Rules::LateEvidence) {
             return false;
         }
 
-        matches!(
-            self.arp,
-            ArpProbeProgress::Finished(ArpProbeResult::Answered { .. })
-        ) || peer.has_recent_held_message(cluster.context())
-            || !cluster
-                .clock
-                .due(peer.contact.silence.reaches(cluster.deadtime() * 2))
+        match self.arp_evidence(dead) {
+            Ok(_) => false,
+            Err(StartBlocker::AddressAlive { .. }) => true,
+            Err(_) => because == ReleaseReason::Failed,
+        }
     }
 
     fn examine(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
