@@ -74,7 +74,7 @@ impl SimWorld {
         else {
             return;
         };
-        self.oracle.cloned_at[node] = Some(self.now);
+        self.oracle.note_clone(node, self.now);
         message.uuid = Some(Uuid([0xee; 16]));
         message.generation = message.generation.map(|g| Generation(g.0 - 1));
         message.sequence = Some(Sequence(self.now / MS + 1));

@@ -50,8 +50,9 @@ pub(crate) struct NodeObservations {
     pub(super) deaths: BTreeMap<usize, u64>,
     /// Since when the node has regarded each live peer as alive.
     pub(super) alive_since: BTreeMap<NodeName, u64>,
-    /// When the node last raised its generation without a restart.
-    pub(super) generation_raised_at: Option<u64>,
+    /// When the node last seemed to restart, because it raised its generation or its clone sent a
+    /// heartbeat.
+    pub(super) seemed_restarted_at: Option<u64>,
     /// The groups that the node has reported as stopping.
     pub(super) releasing: BTreeSet<GroupId>,
     /// Groups that could not be stopped, and since when.

@@ -34,6 +34,12 @@ impl InvariantOracle {
         self.cloned_at[node].is_some_and(|at| now - at <= 2 * dead)
     }
 
+    /// Records that a clone of the node has sent a heartbeat.
+    pub(crate) fn note_clone(&mut self, node: usize, now: u64) {
+        self.cloned_at[node] = Some(now);
+        self.observations[node].seemed_restarted_at = Some(now);
+    }
+
     /// Returns whether `from` has sent a higher epoch than `to` has received. Until it arrives, `to`
     /// cannot know that it has lost the group.
     fn is_epoch_in_transit(&self, group: GroupId, from: usize, to: usize) -> bool {

@@ -88,7 +88,7 @@ impl SimWorld {
             Event::PeerDead { node, .. } | Event::PeerLeft { node } => {
                 observed.alive_since.remove(node);
             }
-            Event::GenerationRaised { .. } => observed.generation_raised_at = Some(self.now),
+            Event::GenerationRaised { .. } => observed.seemed_restarted_at = Some(self.now),
             _ => {}
         }
     }
@@ -201,8 +201,7 @@ impl SimWorld {
         let name = &self.nodes[home].name;
         let alive_since = oracle.observations[observer].alive_since.get(name);
         alive_since.is_none_or(|at| *at >= since)
-            || oracle.observations[home].generation_raised_at >= Some(since)
+            || oracle.observations[home].seemed_restarted_at >= Some(since)
             || oracle.forged_at[observer] >= Some(since)
-            || oracle.cloned_at[home] >= Some(since)
     }
 }
