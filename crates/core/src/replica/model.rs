@@ -4,7 +4,8 @@
 //! The invariant: a node that commits a write has every write that was ever committed. There is no
 //! clock. A node may stall or crash at any time, and may act on a message of any age. It may also
 //! ask the witness while the primary runs, which shows that a false positive of fast failure
-//! detection loses no write. One of the nodes may lose its state directory, any number of times.
+//! detection loses no write. One of the nodes may lose its state directory, any number of times,
+//! and reclaim the grant.
 //!
 //! A second invariant lets the grant replace the quorum lease: while a node runs without one, its
 //! peer cannot start.
@@ -14,6 +15,7 @@
 
 use super::grant_state::{GrantState, GroupHolder, grant};
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use systole_types::grant::{
     GrantAnnouncement, GrantArbiter, GrantRecord, GrantRequest, GrantTerm, WriteGrant,
 };
@@ -23,6 +25,9 @@ use systole_types::vote::NodeIndex;
 /// The highest version explored of the permission to write alone: enough for one node to get it and
 /// give it up, and for the other node to get it.
 const TOP: u64 = 4;
+/// The terms that are explored after a node has reclaimed the grant: enough to give it up, and for
+/// the other node to get it.
+const RECLAIMED: RangeInclusive<u64> = 2000..=2003;
 const MARK: u32 = 7;
 const WITNESS: GrantArbiter = GrantArbiter::Witness(MARK);
 
@@ -51,6 +56,8 @@ enum GrantBug {
     GrantsWithoutRecord,
     /// A standby takes the grant by fencing a peer that has lost its record.
     FencesPeerWithoutRecord,
+    /// A node that has lost its record reclaims the grant while its peer may still save a later term.
+    ReclaimsBesideUnsavedRecord,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +79,9 @@ struct GrantModelNode {
     received: Option<GrantAnnouncement>,
     /// Whether the peer was a primary when it sent `received`.
     peer_was_primary: bool,
+    /// Whether the peer had saved all terms from this node's lost record when it sent `received`. Only
+    /// then does it report its log position.
+    peer_was_settled: bool,
     may_lose_state: bool,
 }
 
@@ -109,6 +119,7 @@ impl GrantModelNode {
             grant: GrantState::booted(node_index, self.grant.record),
             received: None,
             peer_was_primary: false,
+            peer_was_settled: false,
             ..self
         }
     }
@@ -126,6 +137,19 @@ impl GrantModelNode {
     fn has_record(&self) -> bool {
         self.grant.record.term.number > 0
     }
+
+    /// Returns the record with which this node reclaims a grant that only its peer remembers.
+    fn reclaim(&self, bug: Option<GrantBug>) -> Option<GrantRecord> {
+        let theirs = self.received?.term;
+        let is_settled =
+            self.peer_was_settled || bug == Some(GrantBug::ReclaimsBesideUnsavedRecord);
+        (!self.has_record() && theirs.grant == self.grant.own_grant() && is_settled)
+            .then(|| self.grant.seize(theirs.number))
+    }
+}
+
+fn is_explored(record: &GrantRecord) -> bool {
+    record.term.number <= TOP || RECLAIMED.contains(&record.term.number)
 }
 
 /// Adds the successor states in which the nodes take a step in agreeing on which of them may write
@@ -160,12 +184,13 @@ fn agree(
             .request(GrantRequest::Arbiter, me.received)
             .filter(|_| arbiter == WITNESS),
         grant_state.on_witness_term(MARK, kept),
+        me.reclaim(bug),
     ];
     next.extend(
         records
             .into_iter()
             .flatten()
-            .filter(|r| r.term.number <= TOP)
+            .filter(is_explored)
             .map(|record| (me.with(record), peer, kept)),
     );
     next.push((
@@ -173,6 +198,9 @@ fn agree(
             received: Some(peer.grant.announcement(GroupId(0))),
             // Only a node without a record reads this, and fewer states are quicker to explore.
             peer_was_primary: peer.writes() && !me.has_record(),
+            // A slow write is the same as acting late on an old message.
+            peer_was_settled: !me.has_record()
+                && peer.received.is_none_or(|ours| ours.term.number == 0),
             ..me
         },
         peer,
@@ -199,7 +227,7 @@ fn agree(
     let is_primary = me.writes() || bug == Some(GrantBug::FencesPeerWithoutRecord);
     if let Some(record) = last
         .and_then(|last| grant_state.fenced(last, is_primary))
-        .filter(|record| record.term.number <= TOP)
+        .filter(is_explored)
     {
         next.push((
             me.with(record),
@@ -323,6 +351,7 @@ fn explore_with_state_loss(
         full: true,
         received: None,
         peer_was_primary: false,
+        peer_was_settled: false,
         may_lose_state: forgetful == Some(NodeIndex(node_index)),
     };
     let mut open = vec![(
@@ -390,11 +419,19 @@ fn no_committed_write_is_lost_with_the_state_of_one_node() {
 }
 
 #[test]
+fn a_node_without_a_record_can_reclaim_the_grant() {
+    let states = explore_with_state_loss(GrantArbiter::Nobody, None, Some(NodeIndex(0)));
+    let has_reclaimed = |(node, ..): &GrantModelState| node.grant.is_seized() && node.writes();
+    assert!(states.is_some_and(|states| states.iter().any(has_reclaimed)));
+}
+
+#[test]
 fn trusting_a_node_without_a_record_loses_a_write() {
     for (arbiter, bug) in [
         (WITNESS, GrantBug::GrantsWithoutRecord),
         (GrantArbiter::Fence, GrantBug::GrantsWithoutRecord),
         (GrantArbiter::Fence, GrantBug::FencesPeerWithoutRecord),
+        (WITNESS, GrantBug::ReclaimsBesideUnsavedRecord),
     ] {
         let states = explore_with_state_loss(arbiter, Some(bug), Some(NodeIndex(0)));
         assert!(states.is_none(), "{arbiter:?}, {bug:?}");
