@@ -17,13 +17,10 @@ impl SimWorld {
     }
 
     /// Could a silent node still have its addresses, because maintenance extended their lifetime?
-    pub(crate) fn may_have_stayed(&self, index: usize) -> bool {
-        self.nodes.iter().enumerate().any(|(other, node)| {
-            let end = node.maintained.map_or(0, |(_, end)| end);
-            (other == index || node.core.is_none())
-                && end > 0
-                && self.now <= end + self.maintenance_grace()
-        })
+    /// No node can know whether it had received the maintenance of another, even a refused one.
+    pub(crate) fn may_have_stayed(&self) -> bool {
+        let mut maintenances = self.nodes.iter().filter_map(|node| node.maintained);
+        maintenances.any(|(_, end)| end > 0 && self.now <= end + self.maintenance_grace())
     }
 
     fn maintenance_grace(&self) -> u64 {

@@ -104,7 +104,7 @@ impl SimWorld {
         let may_be_blocked =
             is_replugged && !self.plan.neighbours && self.injected.times(SimFaultKind::Router) > 0;
         self.nodes.iter().any(|node| node.core.is_none())
-            && (self.may_have_stayed(index) || may_be_blocked)
+            && (self.may_have_stayed() || may_be_blocked)
     }
 
     /// Updates a peer's failed stops from one of its heartbeats.
