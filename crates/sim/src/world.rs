@@ -147,8 +147,8 @@ pub struct SimWorld {
     pub(crate) queue: EventQueue<ScheduledEvent>,
     /// The number of failbacks.
     pub(crate) failbacks: u64,
-    /// The number of moves because of ping nodes.
-    pub(crate) ping_moves: u64,
+    /// For each node, the number of stops and starts that it has put down to ping nodes.
+    pub(crate) ping_moves: Vec<u64>,
     /// The ping nodes.
     pub(crate) hosts: Vec<SimPingNode>,
     /// For each group, the leader election of the application that it follows.
@@ -223,7 +223,7 @@ impl SimWorld {
             deferred_inputs: Vec::new(),
             queue: EventQueue::new(),
             failbacks: 0,
-            ping_moves: 0,
+            ping_moves: vec![0; count],
             hosts: vec![SimPingNode::default(); plan.hosts().len()],
             node_checks: BTreeMap::new(),
             job_ns: None,

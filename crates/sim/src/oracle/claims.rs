@@ -291,7 +291,7 @@ impl SimWorld {
         }
         self.note_handover(event);
         self.note_presence(index, event);
-        self.note_cut_off(event);
+        self.note_connectivity_move(index, event);
         match event {
             // The invariants do not apply to a legacy peer.
             _ if self.nodes[index].legacy => {}

@@ -497,7 +497,7 @@ fn a_group_moves_to_the_node_that_reaches_a_host_and_for_nothing_else() {
     );
     world.run(30 * SECOND).unwrap();
     assert!(world.nodes[1].resources[0].holds);
-    assert_eq!(world.ping_moves, 1);
+    assert_eq!(world.ping_moves, [1, 1]);
 
     let mut world = pinging();
     report_stop(&mut world, 0, StopCause::FewerPings, Some(1));

@@ -17,29 +17,33 @@ impl SimWorld {
             .position(|(name, _)| *name.0 == **interface)
     }
 
-    /// Counts a move away from a node that was cut off. Such a move delays later ones.
-    pub(crate) fn note_cut_off(&mut self, event: &Event) {
+    /// Counts a move away from a node that reaches fewer hosts. Such a move delays later ones. Heartbeats
+    /// do not say why a group is released, so the new node also counts a move that had another cause.
+    pub(crate) fn note_connectivity_move(&mut self, index: usize, event: &Event) {
         let Event::Group {
             cause: Some(cause), ..
         } = event
         else {
             return;
         };
-        if matches!(
-            cause,
+        match cause {
             GroupCause::Start(StartCause::PeerCutOff)
-                | GroupCause::Stop {
-                    cause: StopCause::CutOff,
-                    ..
-                }
-        ) {
-            self.cut_off += 1;
+            | GroupCause::Stop {
+                cause: StopCause::CutOff,
+                ..
+            } => self.cut_off += 1,
+            GroupCause::Start(StartCause::PeerFewerPings)
+            | GroupCause::Stop {
+                cause: StopCause::FewerPings,
+                ..
+            } => self.ping_moves[index] += 1,
+            _ => {}
         }
     }
 
     /// Returns an upper bound on the number of moves for lack of connectivity.
     pub(crate) fn connectivity_moves(&self) -> u64 {
-        self.ping_moves + self.cut_off
+        self.ping_moves.iter().max().unwrap_or(&0) + self.cut_off
     }
 
     /// Checks that a node which stops a group because it is cut off really is cut off. Also records

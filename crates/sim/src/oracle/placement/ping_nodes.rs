@@ -15,7 +15,6 @@ impl SimWorld {
 
     /// Checks a handover to `other` because of ping nodes.
     pub(crate) fn check_reach(&mut self, index: usize, group: GroupId, other: usize) {
-        self.ping_moves += 1;
         let settings = &self.nodes[index].settings;
         let deadtime = nanos(settings.timing.deadtime());
         let deadping = nanos(settings.deadping);
