@@ -110,6 +110,14 @@ pub struct NodeStatus {
     pub drained: bool,
 }
 
+impl NodeStatus {
+    /// Returns the major and minor version of the node's daemon, if it has reported them.
+    pub fn release(&self) -> Option<(u32, u32)> {
+        let mut numbers = self.version.as_deref()?.split('.');
+        Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    }
+}
+
 /// The key that a node signs with, and the one that it is changing to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyUse {

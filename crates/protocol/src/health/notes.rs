@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use systole_types::{ClusterStatus, NodeName};
 
+/// The first version that compares the histories of two copies of the data.
+const HISTORIES_FROM: (u32, u32) = (0, 7);
+
 /// The content of the lines `Route:`, `Not verified:` and `Accepted:`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -78,6 +81,8 @@ pub enum UnverifiedKind {
     Comparison,
     /// Clients may not follow a `route=`. The subject is the whole phrase.
     Route,
+    /// This node runs a version that takes restored data for the current ones.
+    Restore,
     /// A kind that a later version has added.
     #[serde(other)]
     Other,
@@ -139,6 +144,9 @@ impl ClusterNotes {
                 }
             }
         }
+        if status.groups.iter().any(|group| group.replica.is_some()) {
+            self.add_nodes_without_histories(status);
+        }
         for service in found.findings.iter().filter_map(Finding::unchecked_service) {
             self.add(UnverifiedKind::Health, service);
         }
@@ -149,6 +157,14 @@ impl ClusterNotes {
             });
         }
         self
+    }
+
+    fn add_nodes_without_histories(&mut self, status: &ClusterStatus) {
+        for node in &status.nodes {
+            if node.release().is_some_and(|it| it < HISTORIES_FROM) {
+                self.add(UnverifiedKind::Restore, &node.name);
+            }
+        }
     }
 
     /// Returns the text after `Not verified:`, or `None` if everything is verified.
@@ -204,6 +220,11 @@ impl ClusterNotes {
         if let Some(nodes) = self.subjects(UnverifiedKind::Readiness) {
             parts.push(format!(
                 "the readiness of {nodes}, which runs an older version"
+            ));
+        }
+        if let Some(nodes) = self.subjects(UnverifiedKind::Restore) {
+            parts.push(format!(
+                "that no data were restored from a snapshot, because {nodes} runs an older version"
             ));
         }
         for note in &self.not_verified {

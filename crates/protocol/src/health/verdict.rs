@@ -248,6 +248,26 @@ mod tests {
     }
 
     #[test]
+    fn restores_of_replicated_data_are_not_verified_beside_an_older_peer() {
+        let note = |version: Option<&str>, replica| {
+            let mut status = with_findings_on_standby(&[]);
+            status.nodes[1].version = version.map(str::to_owned);
+            status.groups[0].replica = replica;
+            judge(&status).notes.not_verified_text()
+        };
+        let replica = || Some(samples::stale_replica());
+
+        assert_eq!(
+            note(Some("0.6.0"), replica()).unwrap(),
+            "that no data were restored from a snapshot, because beta runs an older version"
+        );
+        assert_eq!(note(Some("0.6.0"), None), None);
+        for version in [None, Some("0.7.0"), Some("0.10.0"), Some("1.0.0")] {
+            assert_eq!(note(version, replica()), None, "{version:?}");
+        }
+    }
+
+    #[test]
     fn only_a_matching_key_of_an_acceptable_kind_accepts_a_finding() {
         for key in ["service-preflight", "service-preflight:nginx"] {
             let accepted = broken_nginx().with_acceptance(&[key.into()]);

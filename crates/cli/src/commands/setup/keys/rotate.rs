@@ -217,13 +217,7 @@ fn new_key(arguments: &KeysArgs, file: &KeyRotation, status: &ClusterStatus) -> 
 
 fn has_earlier_version(status: &ClusterStatus) -> bool {
     let mut nodes = status.nodes.iter();
-    nodes.any(|node| release_of(node) < Some(SEPARATE_SECRETS_FROM))
-}
-
-/// Returns the major and minor version of a node's daemon.
-fn release_of(node: &NodeStatus) -> Option<(u32, u32)> {
-    let mut numbers = node.version.as_deref()?.split('.');
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    nodes.any(|node| node.release() < Some(SEPARATE_SECRETS_FROM))
 }
 
 /// Reads the key from the first line of standard input.
