@@ -116,11 +116,7 @@ impl GrantState {
         other: GrantAnnouncement,
         holder: GroupHolder,
     ) -> Option<GrantRecord> {
-        let GrantRecord {
-            term,
-            request,
-            aside,
-        } = self.record;
+        let GrantRecord { term, request, .. } = self.record;
         // A node that lost its state may have lost its data too. So accept a term (a numbered
         // decision on who may write) that lets this node write only if it directly follows the last
         // term that we know.
@@ -146,11 +142,18 @@ impl GrantState {
                 grant: WriteGrant::Of(self.other()),
             }))
         } else {
-            (aside && other.in_sync && other.term == term).then_some(GrantRecord {
-                aside: false,
-                ..self.record
-            })
+            None
         }
+    }
+
+    /// Returns the record without the mark to set the data aside, if the peer reports this replica as
+    /// in sync.
+    pub(super) fn rejoined(&self, other: GrantAnnouncement) -> Option<GrantRecord> {
+        let is_current = other.in_sync && other.term == self.record.term;
+        (self.record.aside && is_current).then_some(GrantRecord {
+            aside: false,
+            ..self.record
+        })
     }
 
     /// Returns the record that gives the peer the term for which both nodes have asked the witness.

@@ -235,6 +235,7 @@ impl LocalReplica {
                 .and_then(|(identity, term)| grant_state.on_witness_term(identity, term))
         };
         heard
+            .or_else(|| self.rejoined(cluster, peer))
             .or_else(answered)
             .or_else(|| self.settle_without_witness(cluster, peer, holder))
             .or_else(|| self.raise_ignored_term(cluster, index, peer))
@@ -251,6 +252,19 @@ impl LocalReplica {
                 Some(request) => self.acquire_grant(cluster, index, peer, request),
                 None => None,
             })
+    }
+
+    /// Ends the protection of the local data once they follow the peer's. The peer's report alone means
+    /// only that this node lacks no write, and not that it has none of its own.
+    fn rejoined(&self, cluster: &Cluster, peer: &Peer) -> Option<GrantRecord> {
+        let follows = matches!(
+            self.observed.sync_state,
+            Some((_, SyncState::InSync | SyncState::Behind(_)))
+        );
+        if !follows && cluster.settings.rules.include(Rules::LateEvidence) {
+            return None;
+        }
+        self.grant.rejoined(self.announcement_of(peer)?)
     }
 
     /// Lets the peer have the grant, if both nodes have asked a witness that has lost its records
