@@ -548,10 +548,12 @@ fn returned_with_services<'a>(group: &ManagedGroup, cluster: &'a Cluster) -> Opt
     let settings = &group.settings;
     let is_cold_start =
         settings.stateless && !settings.warm && group.claim_state() == ClaimState::Starting;
-    // Without fast detection, the start would have begun a little after deadtime, with the vote.
+    // Without fast detection, the same wait for the vote would have begun a little after deadtime.
     let mut limit = cluster.deadtime();
     if cluster.settings.rules.include(Rules::LateEvidence) {
+        let decision = &group.explanation.decision;
         limit += cluster.keepalive().min(cluster.deadtime() / 4);
+        limit += decision.at.since(decision.silence?.declared_dead);
     }
     if !is_cold_start
         || !group.is_contestable(&cluster.settings)
