@@ -89,9 +89,18 @@ impl Probation {
             !edit.ended.is_empty() || has_new_check(new) || previous.checks.contains_key(&new.word)
         });
 
+        // An addition that this edit removes stays unproven, because it may return before its stop.
+        let mut added = changes.new;
+        for ended in &edit.ended {
+            let word = &ended.resource.word;
+            if previous.is_addition(word) && !added.iter().any(|it| it.word == *word) {
+                added.push(ended.resource.clone());
+            }
+        }
+
         Probation {
             stage,
-            added: changes.new,
+            added,
             is_contained,
             is_interrupting: is_changed && !is_contained,
             checks,

@@ -445,6 +445,8 @@ enum GroupPhase {
     Begin,
     Earlier(EarlierStop),
     Current(StopSequence),
+    /// A withdrawal is urgent, but only the group's current services may be left running.
+    EarlierAfterWithdrawal(EarlierStop),
 }
 
 /// Stops the members of a group in `scope`, after any resources that an edit has removed from it. It
@@ -490,6 +492,11 @@ impl GroupStop {
             supervisor, self.group, self.scope, self.order,
         ))
     }
+
+    fn conclude(&self, supervisor: &mut Supervisor) -> JobOutcome {
+        supervisor.conclude_stop(self.group, self.scope, &self.stuck);
+        self.stuck.outcome()
+    }
 }
 
 impl Procedure for GroupStop {
@@ -505,9 +512,16 @@ impl Procedure for GroupStop {
                 }
                 GroupPhase::Current(sequence) => {
                     self.stuck.0.extend(sequence.resume(turn)?.0);
-                    turn.supervisor
-                        .conclude_stop(self.group, self.scope, &self.stuck);
-                    return Continue(self.stuck.outcome());
+                    match EarlierStop::new(turn.supervisor, self.group, self.order) {
+                        Some(earlier) if self.scope == StopScope::Addresses => {
+                            GroupPhase::EarlierAfterWithdrawal(earlier)
+                        }
+                        _ => return Continue(self.conclude(turn.supervisor)),
+                    }
+                }
+                GroupPhase::EarlierAfterWithdrawal(earlier) => {
+                    self.stuck.0.extend(earlier.resume(turn)?.0);
+                    return Continue(self.conclude(turn.supervisor));
                 }
             };
         }
