@@ -94,9 +94,9 @@ impl SimWorld {
             }
             Action::CheckHealth(member) => {
                 let service = hands.services.get(hands.word_of(*member));
-                return Reply::Answer(
-                    service.is_none_or(|it| it.trouble == Some(ServiceTrouble::Unresponsive)),
-                );
+                let fails =
+                    service.is_none_or(|it| it.trouble == Some(ServiceTrouble::Unresponsive));
+                return Reply::Answer(fails || self.has_hung_disk(index));
             }
             Action::CheckExit { member, .. } => {
                 return Reply::Answer(!hands.runs(*member));
