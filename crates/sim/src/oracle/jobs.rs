@@ -6,7 +6,7 @@ use crate::clock::SECOND;
 use crate::run::nanos;
 use crate::world::SimWorld;
 use systole_types::{
-    Beat, ClaimState, ClusterRequest, Fitness, GroupCondition, GroupId, Input, Job, JobKind,
+    Beat, Claim, ClaimState, ClusterRequest, Fitness, GroupCondition, GroupId, Input, Job, JobKind,
     JobOutcome,
 };
 
@@ -30,6 +30,8 @@ impl SimWorld {
         // The real daemon would restore a manually removed address within a second.
         let name = &self.nodes[index].name;
         let holds = resource.holds || resource.taken_away || resource.addresses_disabled;
+        // The core cannot know how far a start has come, and hands announces no absent address.
+        let is_starting = matches!(resource.job, Some((_, JobKind::Start)));
         // After a stall, the result of a start may still be queued behind other inputs.
         let wakes = self.nodes[index].away_at == Some(self.now);
         let observed = &mut self.oracle.observations[index];
@@ -48,7 +50,7 @@ impl SimWorld {
                 );
                 Some((Invariant::S8, what))
             }
-            JobKind::Announce if !holds && !wakes => Some((
+            JobKind::Announce if !holds && !wakes && !is_starting => Some((
                 Invariant::L5,
                 format!(
                     "{name} announces the addresses of {}, and has none",
@@ -141,14 +143,10 @@ impl SimWorld {
                 let present = received && self.oracle.trusts_incarnation(index, other);
                 // The node goes by the peer's last heartbeat, even if that is outdated, unless it has rejected that as a replay.
                 let latest = &self.oracle.latest[index][other];
-                let newest = latest
-                    .beat
-                    .iter()
-                    .chain(&latest.highest)
-                    .flat_map(|beat| &beat.claims);
+                let is_unfit = |claim: &Claim| claim.group == id && claim.fitness != Fitness::Fit;
+                let mut newest = latest.beat.iter().chain(&latest.highest);
                 let claims_unfit = newest
-                    .filter(|claim| claim.group == id)
-                    .any(|claim| claim.fitness != Fitness::Fit);
+                    .any(|beat| beat.back_within_ms.is_some() || beat.claims.iter().any(is_unfit));
                 // A retry was justified if the peer was unable to run the group at any time since
                 // the failure.
                 let was_unfit = self.oracle.observations[index]

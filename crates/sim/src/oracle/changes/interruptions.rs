@@ -254,9 +254,10 @@ impl SimWorld {
             return;
         };
         match cause {
-            StopCause::Failback | StopCause::Operator | StopCause::SplitBrain => {
-                protected.release()
-            }
+            StopCause::Failback
+            | StopCause::Operator
+            | StopCause::SplitBrain
+            | StopCause::FailoverCancelled => protected.release(),
             // The crash may have exceeded the limit of restarts.
             StopCause::Failed if !protected.crashed.is_empty() && protected.is_restarting => {
                 protected.kept.clear()
@@ -285,7 +286,14 @@ impl SimWorld {
             SimAction::Command { node, request } => match request {
                 ClusterRequest::Shutdown => protection.lose_node(*node),
                 ClusterRequest::Restart { .. } => {
-                    _ = protection.restarted.insert(Voter::Node(*node))
+                    protection.restarted.insert(Voter::Node(*node));
+                    // A standby whose own restart outlasts deadtime counts as dead.
+                    let alive = &self.oracle.observations[*node].alive_since;
+                    for (other, peer) in self.nodes.iter().enumerate() {
+                        if other != *node && !alive.contains_key(&peer.name) {
+                            protection.lost.insert(Voter::Node(other));
+                        }
+                    }
                 }
                 _ => {}
             },
