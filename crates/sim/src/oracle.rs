@@ -119,6 +119,10 @@ pub struct InvariantOracle {
     compared: u32,
     /// The number of stops for lack of quorum.
     lease_losses: u64,
+    /// The number of stops for lack of carrier.
+    carrier_losses: u64,
+    /// When the addresses expire that a node has last ceased to renew, by its clock.
+    pub(crate) addresses_expire_at: u64,
     pub applied: InvariantCounts,
     pub changes: ChangeDemands,
     /// The node that runs all groups and must keep them, because faults are injected only
@@ -154,6 +158,8 @@ impl InvariantOracle {
             answered: 0,
             compared: 0,
             lease_losses: 0,
+            carrier_losses: 0,
+            addresses_expire_at: 0,
             applied: InvariantCounts::default(),
             changes: ChangeDemands::default(),
             spared: None,

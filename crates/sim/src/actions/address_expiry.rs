@@ -80,6 +80,7 @@ impl SimWorld {
             .map_or(renewed_at, |core| core.lifetime_from(renewed_at))
             .0
             + u64::from(seconds) * SECOND;
+        self.oracle.addresses_expire_at = until;
         self.set_lifetime(
             index,
             SimAddressLifetime {

@@ -409,6 +409,7 @@ impl SimWorld {
             }
             (StopCause::SplitBrain, _) => return self.check_conflict(index, *group),
             (StopCause::NoQuorum, _) => self.check_lease(index),
+            (StopCause::NoCarrier, _) => self.oracle.carrier_losses += 1,
             (StopCause::FewerPings, Some(other)) => self.check_reach(index, *group, other),
             (StopCause::NotLeader, _) => self.check_led_release(index, *group, to),
             _ => {}

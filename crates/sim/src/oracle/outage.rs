@@ -26,7 +26,7 @@ pub fn compare_with_deadtime(
     let mut slow_world = SimWorld::new(plan, script.seed, false);
     let without = outages(&mut slow_world, script)?;
     let with = outages(world, script)?;
-    let tolerance = TOLERANCE + store_jitter(world);
+    let tolerance = TOLERANCE + store_jitter(world) + expiry_jitter(world, &slow_world);
 
     for (group, (with, without)) in with.into_iter().zip(without).enumerate() {
         // Two nodes can tie for a warm group at boot. The fault then hits the active node in only
@@ -62,7 +62,7 @@ fn has_released_in_vain(world: &SimWorld, slow_world: &SimWorld, group: usize) -
         return true;
     }
     // The group had to leave, and the outage of moving back is the administrator's choice.
-    if has_lost_lease && world.failbacks > 0 {
+    if (has_lost_lease || world.oracle.carrier_losses > 0) && world.failbacks > 0 {
         return true;
     }
     // A warm service that needs its address is ready only on the node that has lost its lease.
@@ -81,6 +81,14 @@ fn store_jitter(world: &SimWorld) -> u64 {
     } else {
         0
     }
+}
+
+/// Returns how much sooner a stalled daemon's addresses expire by chance. Their lifetime begins with the
+/// last acknowledged heartbeat, which depends on whose heartbeat is sent first.
+fn expiry_jitter(world: &SimWorld, slow_world: &SimWorld) -> u64 {
+    let later = slow_world.oracle.addresses_expire_at;
+    let difference = later.saturating_sub(world.oracle.addresses_expire_at);
+    difference.min(nanos(world.plan.timing().keepalive()))
 }
 
 /// The outage of one group, and where it was served before the fault.
