@@ -3,6 +3,7 @@
 //! Each edit, fault and move excuses only the resources that the manual says it interrupts, and only
 //! on the node where it happens.
 
+use crate::clock::SECOND;
 use crate::oracle::Invariant;
 use crate::plan::is_warm;
 use crate::script::{LastingFault, SimAction};
@@ -10,6 +11,9 @@ use crate::world::SimWorld;
 use std::collections::{BTreeMap, BTreeSet};
 use systole_config::{Resource, ResourceChanges, ResourceKind};
 use systole_types::{ClusterRequest, GroupId, StopCause, ThirdVoter};
+
+/// How long a standby treats the services that an edit has added as unproven.
+const STANDBY_PROBATION_NS: u64 = 120 * SECOND;
 
 /// The resources that must keep running, and the faults since they were chosen.
 #[derive(Debug, Clone, Default)]
@@ -41,11 +45,19 @@ struct ProtectedGroup {
     /// An edit or a crash restarts services, so the group cannot do without one that fails.
     is_restarting: bool,
     crashed: BTreeSet<String>,
+    /// The resources that recent edits have added. If one fails, all of them are stopped.
+    unproven: BTreeSet<String>,
+    edited_at: u64,
 }
 
 impl ProtectedGroup {
-    fn edit(&mut self, line: &[Resource]) {
+    fn edit(&mut self, line: &[Resource], now: u64) {
         let before = std::mem::replace(&mut self.line, line.to_vec());
+        if before != line {
+            self.edited_at = now;
+        }
+        let added = line.iter().filter(|it| !names(&before, it));
+        self.unproven.extend(added.map(|it| it.word.clone()));
         self.kept.retain(|resource| names(line, resource));
 
         let restarted = restarted_services(&before, line);
@@ -66,6 +78,10 @@ impl ProtectedGroup {
 
     /// Excuses the crashed services, and everything to their right.
     fn excuse_crashes(&mut self) {
+        if !self.crashed.is_disjoint(&self.unproven) {
+            self.kept.retain(|kept| !self.unproven.contains(&kept.word));
+        }
+
         let mut line = self.line.iter();
         if let Some(first) = line.position(|it| self.crashed.contains(&it.word)) {
             self.kept.retain(|kept| names(&self.line[..first], kept));
@@ -175,6 +191,15 @@ impl SimWorld {
         let is_active = resource.holds && !resource.job.is_some_and(|(_, kind)| kind.releases());
         let mut kept = line.clone();
         kept.retain(|it| self.is_running(node, it) && (is_active || is_warm(it)));
+
+        let earlier = self.oracle.changes.protection.groups.get(&(node, group));
+        let edited_at = earlier.map_or(0, |it| it.edited_at);
+        let unproven = match earlier {
+            Some(it) if !is_active && self.now < edited_at + STANDBY_PROBATION_NS => {
+                it.unproven.clone()
+            }
+            _ => BTreeSet::new(),
+        };
         ProtectedGroup {
             line,
             earlier_lines: Vec::new(),
@@ -182,6 +207,8 @@ impl SimWorld {
             is_active,
             is_restarting: false,
             crashed: BTreeSet::new(),
+            unproven,
+            edited_at,
         }
     }
 
@@ -206,10 +233,11 @@ impl SimWorld {
 
     /// Excuses what the haresources that a node has just read removes or restarts.
     pub(crate) fn excuse_edit(&mut self, node: usize) {
+        let now = self.now;
         for group in 0..self.plan.groups().len() {
             let line = self.line_in_use(node, group).to_vec();
             if let Some(protected) = self.protected(node, group) {
-                protected.edit(&line);
+                protected.edit(&line, now);
             }
         }
     }
