@@ -58,13 +58,19 @@ impl SimWorld {
     }
 
     /// Returns whether the node keeps a group under maintenance, and has not heard a node on which that has
-    /// ended: by an operator's command, or because the node has lost its state.
+    /// ended: by an operator's command, because the node has lost its state, or while this one was frozen.
     pub(super) fn has_missed_maintenance_end(&self, index: usize, group: usize) -> bool {
         let id = self.plan.groups()[group].id;
         let beat = self.oracle.observations[index].beat.as_ref();
         let record = beat.and_then(|beat| beat.maintenance.as_ref());
         if self.nodes[index].core.is_none() || !record.is_some_and(|record| record.covers(id)) {
             return false;
+        }
+
+        let thawed_at = self.nodes[index].freeze_ended_at;
+        let mut others = (0..self.nodes.len()).filter(|other| *other != index);
+        if others.all(|other| self.oracle.last_received_sent_at(index, other) < thawed_at) {
+            return true;
         }
 
         let forgotten = self.oracle.forgot_at.iter().copied().enumerate();
