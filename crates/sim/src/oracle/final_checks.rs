@@ -197,7 +197,7 @@ pub(crate) fn lose_one(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     let retries = world.nodes.len() > 2
         && world.plan.bound
         && world.plan.groups().iter().any(|group| group.warm);
-    let rounds = if contested { 3 } else { u64::from(retries) };
+    let rounds = 3 * u64::from(contested) + u64::from(retries);
     let end = end + world.election_delay() + rounds * ROUND_NS;
     while attacked && world.now + keepalive < end {
         world.run(keepalive)?;

@@ -172,7 +172,7 @@ impl SimWorld {
             })
     }
 
-    /// Records the job results and service failures among a core's inputs.
+    /// Records the job results, service failures and other reports of the hands process among a core's inputs.
     pub(crate) fn note_work(&mut self, index: usize, input: &Input) {
         let now = self.now;
         self.note_lead(index, input);
@@ -193,6 +193,8 @@ impl SimWorld {
         let observed = &mut self.oracle.observations[index];
         match input {
             Input::HandsDown => observed.jobs.clear(),
+            // A gap that the core has reported meanwhile went to a hands process that had died.
+            Input::Gaps { observed: week, .. } => observed.probe_gap_ms = week.probe_gap_ms,
             Input::HandsUp { found } => {
                 observed.failed.clear();
                 observed.jobs.clear();
