@@ -6,6 +6,7 @@ use crate::group::ManagedGroup;
 use systole_types::api::job::{JobKind, WarmState};
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 use systole_types::status::WarmStatus;
 
 impl Cluster {
@@ -28,7 +29,17 @@ impl Cluster {
             && !self.overrides.is_stopped(group.settings.id);
         let wanted = listed && !self.incarnation.is_leaving() && group.failures.failed.is_none();
         let busy = group.job.map(|(_, kind)| kind);
-        let step = match (group.warm.state, busy) {
+        // The stop of lingering services supersedes a job for the warm ones, whose result is then ignored.
+        let was_interrupted = busy.is_none()
+            && matches!(group.warm.state, WarmState::Warming | WarmState::Cooling)
+            && self.settings.rules.include(Rules::LateEvidence);
+        let state = if was_interrupted {
+            WarmState::Unknown
+        } else {
+            group.warm.state
+        };
+
+        let step = match (state, busy) {
             _ if self.is_started_whole(index) => return,
             (WarmState::Unknown | WarmState::Cold | WarmState::Stuck, None) if wanted => {
                 self.groups[index].warm_up()
