@@ -417,7 +417,7 @@ impl QuorumState {
 }
 
 /// Whether a live peer's host has stopped answering our pings. Its heartbeats do not show that it hears
-/// this node, so it may still take over.
+/// this node, so it may still take over. Version 0.6 relies on this, because it lacks `keep_suspicion`.
 fn are_pings_unanswered(cx: RuleContext<'_>) -> bool {
     let is_unanswered = |peer: &Peer| peer.is_alive() && peer.host_probe.is_missing;
     cx.settings.rules.include(Rules::OneWayLoss) && cx.peers.values().any(is_unanswered)

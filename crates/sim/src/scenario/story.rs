@@ -185,6 +185,10 @@ impl ScenarioStory {
                 let node = node_index(node, plan)?;
                 plan.settings[node].rules = Rules::Original;
             }
+            ["released", node, "0.6"] => {
+                let node = node_index(node, plan)?;
+                plan.settings[node].rules = Rules::OneWayLoss;
+            }
             ["witness-apart"] => plan.witness_apart = true,
             ["direct"] => plan.direct = true,
             ["disk", key] => {
