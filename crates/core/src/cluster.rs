@@ -173,6 +173,7 @@ impl Cluster {
             Input::HandsUp { found } => self.hands_up(&found),
             Input::HandsDown => self.hands_down(),
             Input::Reconfigure(change) => self.reconfigure(*change),
+            Input::GroupRemoving { group } => self.on_group_removing(group),
             Input::GroupRemoved { group } => self.on_group_removed(group),
             Input::ResourceFailed { group, why } => self.resource_failed(group, &why),
             Input::ResourceStopped { group, why } => self.resource_stopped(group, &why),

@@ -17,7 +17,9 @@ use systole_types::settings::rules::Rules;
 impl Cluster {
     pub(crate) fn hands_up(&mut self, found: &[(GroupId, GroupCondition)]) {
         self.incarnation.hands.up = true;
-        self.reloads.lose_hands();
+        if !self.settings.rules.include(Rules::LateEvidence) {
+            self.reloads.lose_hands();
+        }
         self.emit(Event::HandsUp);
         if self.incarnation.generation_raised {
             self.outbox.push(Output::PersistGeneration {
@@ -64,6 +66,9 @@ impl Cluster {
         self.incarnation.hands.up = false;
         self.network.neighbours.forget();
         self.overrides.lose_hands();
+        if self.settings.rules.include(Rules::LateEvidence) {
+            self.reloads.lose_hands();
+        }
         self.quorum.lose_hands(borrow_context!(self));
         self.peers
             .values_mut()

@@ -14,8 +14,10 @@ use std::collections::BTreeMap;
 use systole_types::api::command::SuggestedCommand::ShowStatus;
 use systole_types::api::output::Output;
 use systole_types::api::reload::{Reconfiguration, ReloadRefusal};
+use systole_types::message::beat::Claim;
 use systole_types::names::GroupId;
 use systole_types::settings::GroupSettings;
+use systole_types::settings::rules::Rules;
 
 impl Cluster {
     /// Takes over the change, or refuses it as a whole.
@@ -38,6 +40,28 @@ impl Cluster {
         self.overrides.forget_unconfigured(&self.settings);
         self.outbox.guard.reconfigure(&self.settings);
         self.sender.send_now();
+    }
+
+    /// Claims a removed group that a new hands process has yet to stop.
+    pub(crate) fn on_group_removing(&mut self, group: GroupId) {
+        if self.index_of(group).is_none() {
+            self.reloads.claim(group);
+        }
+    }
+
+    /// Returns the claims that keep a peer with the previous configuration from starting a removed group.
+    pub(crate) fn claims_of_removed_groups(&self) -> Vec<Claim> {
+        let mut reloads = self.reloads.clone();
+        // Only the hands process knows which groups an earlier daemon has left running.
+        if !self.incarnation.hands.up && self.settings.rules.include(Rules::LateEvidence) {
+            let beats = self.peers.values().flat_map(|peer| &peer.incarnation.beat);
+            for claim in beats.flat_map(|beat| &beat.claims) {
+                if !claim.state.is_held() && self.index_of(claim.group).is_none() {
+                    reloads.claim(claim.group);
+                }
+            }
+        }
+        reloads.claims(self.groups.len()).collect()
     }
 
     /// Ends the claim of a removed group.

@@ -150,7 +150,7 @@ impl Cluster {
                 .iter()
                 .enumerate()
                 .map(|(i, g)| g.claim(group::announced_fitness(self, i)))
-                .chain(self.reloads.claims(self.groups.len()))
+                .chain(self.claims_of_removed_groups())
                 .collect(),
         };
 

@@ -10,7 +10,7 @@ use super::state::{
 use crate::maintenance::Maintenance;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use systole_config::{AddressSpec, ResourceGroup};
-use systole_types::{GroupId, Moment};
+use systole_types::{GroupId, Input, Moment};
 
 /// Decides every start and stop of a group's resources on one node.
 ///
@@ -158,8 +158,11 @@ impl Supervisor {
     pub fn begin_inspection(&mut self) {
         self.save(SaveUrgency::Immediately);
         self.is_inspecting = true;
-        for group in self.removed_groups() {
-            self.events.push_back(Event::Remove(group));
+        for handle in self.removed_groups() {
+            let group = self.definition(handle).id;
+            let input = Box::new(Input::GroupRemoving { group });
+            self.events.push_back(Event::TellCore(input));
+            self.events.push_back(Event::Remove(handle));
         }
     }
 

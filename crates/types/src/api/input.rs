@@ -90,7 +90,10 @@ pub enum Input {
     /// The operator has reloaded the configuration. The response is
     /// [`Output::Reconfigured`](crate::Output::Reconfigured).
     Reconfigure(Box<Reconfiguration>),
-    /// Nothing runs any more of a group that a reload has removed.
+    /// A new hands process has to stop a group that is no longer configured. This precedes
+    /// [`Input::HandsUp`], and [`Input::GroupRemoved`] follows.
+    GroupRemoving { group: GroupId },
+    /// Nothing runs any more of a group that an edit has removed.
     GroupRemoved { group: GroupId },
     /// The persisted statistics of a peer's heartbeat gaps over the last seven days, including the
     /// gaps seen since this daemon started.
@@ -188,6 +191,7 @@ impl Input {
                 | Input::Placed { .. }
                 | Input::ReadinessChecked { .. }
                 | Input::NodeChecked { .. }
+                | Input::GroupRemoving { .. }
                 | Input::GroupRemoved { .. }
                 | Input::Reply(NetworkResponse::Probed { .. })
         )

@@ -15,9 +15,15 @@ pub(crate) struct ReloadState {
 }
 
 impl ReloadState {
-    /// Returns the claims that keep a peer with the previous configuration from starting a removed
-    /// group, beside `configured` other claims.
-    pub(crate) fn claims(&self, configured: usize) -> impl Iterator<Item = Claim> {
+    /// Claims a removed group whose epoch is not known.
+    pub(super) fn claim(&mut self, group: GroupId) {
+        if !self.stopping.iter().any(|(id, _)| *id == group) {
+            self.stopping.push((group, 0));
+        }
+    }
+
+    /// Returns the claims of the removed groups that fit beside `configured` other claims.
+    pub(super) fn claims(&self, configured: usize) -> impl Iterator<Item = Claim> {
         let room = GROUPS_MAX.saturating_sub(configured);
         let stopping = self.stopping.iter().take(room);
         stopping.map(|&(group, epoch)| Claim {
@@ -29,7 +35,7 @@ impl ReloadState {
         })
     }
 
-    /// Forgets the removals, because a new hands process may not know of them.
+    /// Forgets the removals, because a new hands process reports those that remain.
     pub(crate) fn lose_hands(&mut self) {
         self.stopping.clear();
     }
