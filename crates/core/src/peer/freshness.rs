@@ -4,7 +4,7 @@
 //! See window.rs for sequence numbers within one incarnation.
 
 use crate::clock::CoreClock;
-use crate::cluster::{Cluster, RuleContext, borrow_context};
+use crate::cluster::{Cluster, RuleContext};
 use crate::node::FAST_INTERVAL;
 use crate::peer::candidate::JUMP_MAX;
 use crate::peer::{
@@ -274,8 +274,6 @@ impl Cluster {
     }
 
     fn begin_peer_incarnation(&mut self, from: &NodeName, candidate: &PendingIncarnation) {
-        // The new incarnation may be a replay, and does not show that a partition has ended.
-        self.quorum.keep_suspicion(borrow_context!(self), from);
         let Some(peer) = self.peers.get_mut(from) else {
             return;
         };

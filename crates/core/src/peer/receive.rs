@@ -118,7 +118,7 @@ impl Cluster {
             .and_then(|p| p.fast_timeout(self).ok())
             .map_or(self.deadtime(), |early| early.after);
         let proof_above = known.map_or(Sequence(0), |p| p.proof_above(&self.sender));
-        // A message that a slow link has delayed does not show that a partition has ended.
+        // A message that is replayed, or that a slow link has delayed, does not show that a partition has ended.
         self.quorum
             .keep_suspicion(borrow_context!(self), &message.from);
         let Some(peer) = self.peers.get_mut(&message.from) else {

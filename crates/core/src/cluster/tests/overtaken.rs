@@ -308,3 +308,28 @@ fn release_allows_only_one_start() {
     world.run(secs(10));
     assert_eq!((world.both, world.serves("a")), (secs(0), true));
 }
+
+/// After a long freeze of `b`, the heartbeats of `a` are far ahead, and say that it runs the group again.
+#[test]
+fn release_is_not_trusted_while_later_heartbeats_await_confirmation() {
+    for has_later_heartbeat in [false, true] {
+        let mut world = TestCluster::settled(&["a", "b"]);
+        world.input("b", Input::HandsDown);
+        let mut release = forged(&world, "b", "a", 1, Some((ClaimState::Idle, 5)));
+        let MessageBody::Status {
+            beat: Some(beat), ..
+        } = &mut release.body
+        else {
+            panic!("not a heartbeat");
+        };
+        std::sync::Arc::make_mut(beat).claims[0].to = Some(name("b"));
+        hears(&mut world, "b", release);
+
+        if has_later_heartbeat {
+            let later = forged(&world, "b", "a", 600, Some((ClaimState::Running, 6)));
+            hears(&mut world, "b", later);
+        }
+        world.finish_inspection("b");
+        assert_eq!(world.here("b").runs(), !has_later_heartbeat);
+    }
+}
