@@ -98,7 +98,7 @@ impl QuorumState {
             && group.settings.probe == ArpProbeMode::On
             && !self.has_lease(cx)
             && !self.is_kept_by_grant(cx, group)
-            && (self.witness.answered.is_none() || self.is_excluded(cx))
+            && (!is_lease_valid(cx, self.witness.answered) || self.is_excluded(cx))
             && cx
                 .clock
                 .due(cx.incarnation.started + Self::first_lease_timeout(cx))
