@@ -1,6 +1,7 @@
 //! Reconciles each group: applies the placement and safety rules until its state no longer changes.
 
 use crate::cluster::{Cluster, RuleContext};
+use crate::group::ManagedGroup;
 use crate::group::effects::{start_decision, stop_decision};
 use crate::group::placement::{self, ActivePlacement, StandbyPlacement};
 use crate::group::recovery::knows_all_peer_claims;
@@ -112,19 +113,17 @@ impl Cluster {
     /// failures are not included.
     pub(crate) fn obstacle(&self, index: usize) -> Option<Fitness> {
         let group = self.groups.get(index)?;
-        let no_carrier = || {
-            group
-                .settings
-                .interfaces
-                .iter()
-                .any(|interface| self.network.lacks_carrier(interface))
-        };
-        match self.incarnation.hands.up && !self.incarnation.is_leaving() {
-            false => Some(Fitness::Unable),
-            true => {
-                (group.missing_interface.is_some() || no_carrier()).then_some(Fitness::NoCarrier)
-            }
+        if !self.incarnation.hands.up || self.incarnation.is_leaving() {
+            return Some(Fitness::Unable);
         }
+        self.lacks_carrier_for(group).then_some(Fitness::NoCarrier)
+    }
+
+    /// Returns whether the interface of one of the group's addresses is missing, or has no carrier.
+    pub(super) fn lacks_carrier_for(&self, group: &ManagedGroup) -> bool {
+        let mut interfaces = group.settings.interfaces.iter();
+        group.missing_interface.is_some()
+            || interfaces.any(|interface| self.network.lacks_carrier(interface))
     }
 
     fn watch_home(&mut self, index: usize) {

@@ -112,6 +112,10 @@ impl Cluster {
         if group.replica.is_none() || group.claim_state() != ClaimState::Running {
             return true;
         }
+        // Clients cannot reach the group here, so it fails over as it would without a shutdown.
+        if self.lacks_carrier_for(group) && self.settings.rules.include(Rules::LateEvidence) {
+            return true;
+        }
 
         let side = MoveSide::Source(MoveKind::Shutdown);
         let Some(active) = group.moves.active().filter(|active| active.side == side) else {
