@@ -187,10 +187,12 @@ impl SimWorld {
         // Only the hands process can reach a witness store.
         let lacked_store = matches!(self.plan.third_voter(), Some(ThirdVoter::Store { .. }))
             && self.nodes[index].hands_up_at >= since;
+        let vote_since = since.saturating_sub(self.now - since);
         let by_witness = self.rule_of(index) == QuorumRule::Majority
             && !lacked_store
             && self.has_agreed_witness(index)
-            && self.has_witness_since(index, since.saturating_sub(self.now - since));
+            && self.has_witness_since(index, vote_since)
+            && !self.has_deaf_peer_resumed(index, vote_since);
         if by_node || by_witness {
             let what = format!(
                 "{} stops for lack of quorum although another voter was reachable",
@@ -198,6 +200,19 @@ impl SimWorld {
             );
             self.oracle.violate(Invariant::V3, self.now, what);
         }
+    }
+
+    /// Returns whether a peer that holds a group has resumed, and does not hear this node. For that peer
+    /// the partition has just begun, and the witness may side with it.
+    fn has_deaf_peer_resumed(&mut self, index: usize, since: u64) -> bool {
+        (0..self.nodes.len()).any(|other| {
+            let peer = &self.nodes[other];
+            other != index
+                && peer.runs()
+                && peer.away_at >= Some(since)
+                && peer.resources.iter().any(|resource| resource.holds)
+                && self.impaired_since(index, other, since)
+        })
     }
 
     /// Returns the earliest time at which a fault can explain a lease that is missing at this moment.
