@@ -23,8 +23,11 @@ pub fn compare_with_deadtime(
     plan.settings
         .iter_mut()
         .for_each(|settings| settings.timing = settings.timing.with_fastdead(FastDead::Off));
-    let mut slow_world = SimWorld::new(plan, script.seed, false);
-    let without = outages(&mut slow_world, script)?;
+    let mut slow_world = SimWorld::new(plan, script.seed, world.trace.is_some());
+    let without = outages(&mut slow_world, script);
+    // The trace shows the run with `fastdead off` first.
+    world.trace = slow_world.trace.take();
+    let without = without?;
     let with = outages(world, script)?;
     let tolerance = TOLERANCE + store_jitter(world) + expiry_jitter(world, &slow_world);
 
