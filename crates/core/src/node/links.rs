@@ -67,6 +67,9 @@ pub(crate) struct LocalLink {
 pub(crate) struct NeighbourProbes {
     pub(super) interfaces: Vec<String>,
     pub(super) hosts: SmallMap<String, Vec<ExternalHost>>,
+    /// Whether the heartbeats report the results.
+    #[serde(default)]
+    pub(super) are_reported: bool,
 }
 
 /// Whether any neighbour answers this node while its peer is silent (connectivity.rs).

@@ -39,6 +39,14 @@ impl Cluster {
             self.outbox
                 .push(Output::Question(NetworkRequest::LookOutside { interfaces }));
         }
+
+        // Probes that began for another purpose have results already, which the peer needs at once.
+        let are_reported = self.settings.rules.include(Rules::LateEvidence)
+            && self.network.reports_neighbours(self.context());
+        if are_reported && !self.network.neighbours.are_reported {
+            self.sender.send_now();
+        }
+        self.network.neighbours.are_reported = are_reported;
     }
 }
 
@@ -109,9 +117,13 @@ impl LocalNetwork {
             && (!cx.settings.rules.include(Rules::NoHarm) || !self.doubtful_networks(cx).is_empty())
     }
 
+    fn reports_neighbours(&self, cx: RuleContext<'_>) -> bool {
+        !self.neighbours.interfaces.is_empty() && self.compares_with_peer(cx)
+    }
+
     /// Returns the results of the neighbour probes for our heartbeat.
     pub(super) fn neighbour_report(&self, cx: RuleContext<'_>) -> Option<NeighbourReport> {
-        if self.neighbours.interfaces.is_empty() || !self.compares_with_peer(cx) {
+        if !self.reports_neighbours(cx) {
             return None;
         }
         let peer = cx.partner()?;
