@@ -193,7 +193,7 @@ impl SimWorld {
         let observed = &mut self.oracle.observations[index];
         match input {
             Input::HandsDown => observed.jobs.clear(),
-            // A gap that the core has reported meanwhile went to a hands process that had died.
+            // A gap that the core has reported meanwhile was lost with the previous hands process.
             Input::Gaps { observed: week, .. } => observed.probe_gap_ms = week.probe_gap_ms,
             Input::HandsUp { found } => {
                 observed.failed.clear();
