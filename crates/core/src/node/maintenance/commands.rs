@@ -96,7 +96,7 @@ pub(crate) fn begin(
                 .filter(|p| p.is_alive())
                 .map(|p| p.name.clone())
                 .collect();
-            let left_ms = ms32(span);
+            let left_ms = ms32(span.max(shortest_safe_duration(cluster)));
             cluster.publish_maintenance(left_ms, groups, why, NotifyingNode::Later);
             let number = cluster.maintenance.number;
             cluster.requests.maintenance = Some(PendingMaintenance {
@@ -108,6 +108,16 @@ pub(crate) fn begin(
             });
             None
         }
+    }
+}
+
+/// Returns how long a peer that is cut off may keep its groups, because it cannot learn of an earlier end.
+fn shortest_safe_duration(cluster: &Cluster) -> Duration {
+    let mut peers = cluster.peers.values();
+    if peers.any(|peer| may_keep_groups(cluster, peer)) {
+        cluster.maintenance.until.since(cluster.clock.now)
+    } else {
+        Duration::ZERO
     }
 }
 
