@@ -8,6 +8,7 @@ mod build;
 mod launcher;
 mod outcome;
 mod program;
+mod slots;
 mod tiers;
 pub mod timed;
 mod times;

@@ -2,10 +2,12 @@
 
 use super::outcome::TestResults;
 use super::program::TestProgram;
+use super::slots::{Slot, Slots};
 use super::times::TestTime;
 use anyhow::{Context, Result, bail};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, ExitStatus, Stdio};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -13,12 +15,17 @@ use std::time::{Duration, Instant};
 /// How many tests of a program that starts processes are under way at once. Most of them just wait,
 /// because `systole_lab::TestPermit` admits them by the machine's load.
 const WAITING_TESTS: usize = 32;
-/// Unit tests take no permit, and their programs run side by side. More of them would starve the others.
-const WAITING_UNIT_TESTS: usize = 5;
+/// How many unit tests that start processes run at once. They take no permit, so more of them would
+/// starve the daemons of other tests.
+const WAITING_UNIT_TESTS: usize = 6;
 /// A test that has not ended after this time is named, in case it hangs.
 const OVERDUE: Duration = Duration::from_secs(600);
 /// Marks the end of a program in its output. No test prints this line.
 const END_MARK: &str = "\0ended";
+
+// All programs share these, because they start together if they are built already.
+static WAITING_UNIT_SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(WAITING_UNIT_TESTS));
+static COMPUTING_SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(processors()));
 
 /// Starts tests.
 #[derive(Debug, Clone)]
@@ -56,6 +63,7 @@ impl Launcher {
         let work = || -> Result<TestResults> {
             let mut outcome = TestResults::default();
             while let Some(name) = names.get(next.fetch_add(1, Ordering::Relaxed)) {
+                let _slot = take_slot(program);
                 outcome.add(self.run_quietly(program, name)?);
             }
             Ok(outcome)
@@ -153,8 +161,20 @@ fn width(program: &TestProgram) -> usize {
         Ok(count @ 1..) => count,
         _ if program.starts_processes() && program.has_unit_tests() => WAITING_UNIT_TESTS,
         _ if program.starts_processes() => WAITING_TESTS,
-        _ => std::thread::available_parallelism().map_or(1, usize::from),
+        _ => processors(),
     }
+}
+
+fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Waits until a test of this program may start. Lab tests wait for their own permit instead.
+fn take_slot(program: &TestProgram) -> Option<Slot<'static>> {
+    if !program.starts_processes() {
+        return Some(COMPUTING_SLOTS.take());
+    }
+    program.has_unit_tests().then(|| WAITING_UNIT_SLOTS.take())
 }
 
 /// Runs a command to its end, prints the lines for which `is_shown` holds, and returns all that it

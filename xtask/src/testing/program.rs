@@ -6,8 +6,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// Crates whose tests start real processes and wait for them. Tests that only compute run at a
-/// lower priority.
-const STARTS_PROCESSES: [&str; 9] = [
+/// lower priority. A test that configures a network must not: while it waits for a processor, it
+/// may hold the kernel's routing lock (RTNL), which the daemons in all namespaces need.
+const STARTS_PROCESSES: [&str; 10] = [
+    "crates/sys ",
     "crates/cli ",
     "crates/systole ",
     "crates/systoled ",
