@@ -1,5 +1,8 @@
 //! Starts and restarts the hands process and exchanges messages with it, without ever blocking.
 
+mod end;
+
+use end::EndCause;
 use std::ffi::OsString;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -13,7 +16,7 @@ use systole_protocol::Finding;
 use systole_protocol::bridge::{
     self, LINE_MAX, LogLevel, StartupMessage, ToHands, ToHeart, take_lines,
 };
-use systole_types::Generation;
+use systole_types::{Event, Generation};
 
 /// A child with this many unread bytes is considered hung, and is restarted.
 const UNREAD_MAX: usize = 8 << 20;
@@ -43,6 +46,10 @@ pub struct HandsProcess {
     /// A message for the next hands process to log. Printing it here could block on a stopped
     /// terminal.
     note: Option<String>,
+    /// Why the last child ended, until its successor has been told.
+    end_cause: Option<EndCause>,
+    /// When the core reported that end. There is no child then that could log and notify it.
+    down_at_ms: Option<u64>,
 }
 
 /// The result of reading from the child.
@@ -66,6 +73,8 @@ impl HandsProcess {
             serial_number: 0,
             start_again_at_ns: None,
             note: None,
+            end_cause: None,
+            down_at_ms: None,
         }
     }
 
@@ -93,6 +102,17 @@ impl HandsProcess {
         self.queue(&startup);
         if let Some(text) = self.note.take() {
             self.log(LogLevel::Error, text);
+        }
+        self.report_previous_end();
+    }
+
+    fn report_previous_end(&mut self) {
+        if let Some(cause) = self.end_cause.take() {
+            self.log(LogLevel::Error, cause.to_string());
+        }
+        if let Some(at_ms) = self.down_at_ms.take() {
+            let event = Event::HandsDown;
+            self.queue(&ToHands::Event { at_ms, event });
         }
     }
 
@@ -177,6 +197,10 @@ impl HandsProcess {
                 .findings
                 .retain(|finding| finding.about != *about),
             ToHands::Found(finding) => self.startup.findings.push(finding.clone()),
+            ToHands::Event {
+                at_ms,
+                event: Event::HandsDown,
+            } if self.socket.is_none() => self.down_at_ms = Some(*at_ms),
             _ => {}
         }
         if self.socket.is_none() {
@@ -208,11 +232,8 @@ impl HandsProcess {
 
     /// Kills a child that has not responded for `for_ns`.
     pub fn kill_hung(&mut self, for_ns: u64) {
-        let seconds = for_ns / 1_000_000_000;
-        self.note = Some(format!(
-            "The process that runs the resources did not answer for {seconds} s and was killed. It has been \
-             restarted; if this recurs, check this node's load and disks."
-        ));
+        let pid = self.child.as_ref().map(Child::id);
+        self.end_cause = Some(EndCause::hung(pid, for_ns));
         self.kill();
     }
 
@@ -255,11 +276,7 @@ impl HandsProcess {
             }
         }
         if self.outgoing.len() > UNREAD_MAX {
-            self.note = Some(
-                "The process that runs the resources stopped reading its messages and was killed. It has been \
-                 restarted; if this recurs, check this node's load and disks."
-                    .into(),
-            );
+            self.end_cause = Some(EndCause::NotReading);
             self.kill();
         }
     }
@@ -285,7 +302,11 @@ impl HandsProcess {
                 break;
             }
         }
-        take_lines(&mut self.incoming).map_or(HandsInput::Gone, HandsInput::Messages)
+        let Some(messages) = take_lines(&mut self.incoming) else {
+            self.end_cause = Some(EndCause::InvalidMessage);
+            return HandsInput::Gone;
+        };
+        HandsInput::Messages(messages)
     }
 
     /// Disposes of a dead or broken child and schedules the restart.
@@ -316,12 +337,19 @@ impl HandsProcess {
 
     /// Reaps the child if it has exited. Returns true if no child remains.
     pub fn reap(&mut self) -> bool {
-        if let Some(child) = &mut self.child
-            && matches!(child.try_wait(), Ok(Some(_)) | Err(_))
-        {
-            self.child = None;
+        let Some(child) = &mut self.child else {
+            return true;
+        };
+        match child.try_wait() {
+            Ok(None) => return false,
+            // If this process has killed the child, its reason says more than the signal.
+            Ok(Some(status)) => {
+                self.end_cause.get_or_insert(EndCause::Exited(status));
+            }
+            Err(_) => {}
         }
-        self.child.is_none()
+        self.child = None;
+        true
     }
 }
 

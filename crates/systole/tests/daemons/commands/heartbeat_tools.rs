@@ -194,6 +194,22 @@ fn check_frozen_daemon(pair: &mut TestPair) {
     pair.wait_until_serving("alpha");
 }
 
+/// Runs a tool that must move the group, and returns its output.
+fn run_move(pair: &TestPair, line: &str) -> String {
+    let (code, output, error) = run_tool(&pair.alpha, line);
+    if code == Some(0) {
+        return output;
+    }
+
+    // If a hands process has ended, only its successor logs why.
+    for node in [&pair.alpha, &pair.beta] {
+        pair.wait(&format!("a status after `{line}` said: {error}"), |_| {
+            Ok(run_tool(node, "cl_status hbstatus").0 == Some(0))
+        });
+    }
+    panic!("`{line}` exited with {code:?}: {error}\n{}", pair.logs());
+}
+
 #[test]
 fn moves_wait_for_their_result() {
     let mut pair = pair("on", HARESOURCES);
@@ -208,18 +224,15 @@ fn moves_wait_for_their_result() {
     );
     pair.up();
     let from = Instant::now();
-    let (code, out, error) = run_tool(&pair.alpha, "hb_standby");
-    assert_eq!(code, Some(0), "{error}\n{}", pair.logs());
+    let out = run_move(&pair, "hb_standby");
     assert!(out.contains("Going standby [all].\n"), "{out}");
     // The switchover is complete when the tool returns.
     assert_eq!(pair.holders.now().unwrap(), ["beta"], "{}", pair.logs());
     pair.wait_until_serving("beta");
-    let (code, _, error) = run_tool(&pair.alpha, "hb_takeover local");
-    assert_eq!(code, Some(0), "{error}\n{}", pair.logs());
+    run_move(&pair, "hb_takeover local");
     assert_eq!(pair.holders.now().unwrap(), ["alpha"], "{}", pair.logs());
     pair.wait_until_serving("alpha");
-    let (code, _, error) = run_tool(&pair.alpha, "hb_standby --force local");
-    assert_eq!(code, Some(0), "{error}\n{}", pair.logs());
+    run_move(&pair, "hb_standby --force local");
     pair.wait_until_serving("beta");
     pair.assert_no_split_brain(from);
 

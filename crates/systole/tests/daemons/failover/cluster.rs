@@ -199,6 +199,11 @@ fn killed_hands_process_is_replaced_without_an_outage() {
         "the same Apache\n{}",
         pair.logs()
     );
+    pair.wait("the cause in the log", |pair| {
+        let log = pair.alpha.daemon_log();
+        Ok(log.contains("exited unexpectedly (signal: 9 (SIGKILL))")
+            && log.contains("The process that runs the resources ended; restarting it"))
+    });
 }
 
 #[test]
