@@ -36,8 +36,7 @@ use checks::{monitor, verify};
 use cluster::PgCluster;
 use error::{Error, Result};
 use finding::PgFinding;
-use recovery::archive;
-use recovery::rejoin;
+use recovery::{archive, confirmed, rejoin};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -48,6 +47,9 @@ pub fn run(name: Option<&str>, action: &str) -> ExitCode {
     let cluster = PgCluster::find(name).and_then(|cluster| {
         if !cluster.is_set_up() && !matches!(verb, Some(Verb::Setup | Verb::Check | Verb::Remove)) {
             return Err(Error::NotSetUp(cluster.id()));
+        }
+        if matches!(verb, Some(Verb::Setup | Verb::Rejoin | Verb::Rebuild)) {
+            cluster.require_parent_directory()?;
         }
         cluster.assume_owner()?;
         Ok(cluster)
@@ -63,6 +65,9 @@ pub fn run(name: Option<&str>, action: &str) -> ExitCode {
             protocol::finish(primary::checkpoint(&cluster))
         }
         (Ok(cluster), None) if action == archive::JOB => protocol::finish(archive::drain(&cluster)),
+        (Ok(cluster), None) if action == confirmed::JOB => {
+            protocol::finish(confirmed::record(&cluster))
+        }
         (Ok(cluster), None) if action == verification::JOB => {
             protocol::finish(verify::slowly(&cluster))
         }

@@ -54,6 +54,7 @@ impl DataDirectory {
             DataMarker::Unconfirmed => "unconfirmed",
             DataMarker::Suspect => "suspect",
             DataMarker::Unsynced => "unsynced",
+            DataMarker::Standalone => "standalone",
             DataMarker::Preserved => return self.join(PRESERVED),
         })
     }

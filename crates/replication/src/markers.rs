@@ -24,11 +24,14 @@ pub enum DataMarker {
     Preserved,
     /// The replica may have confirmed commits that are not on its disk.
     Unsynced,
+    /// The server is or was a primary whose commits did not wait for the replica. The write grant says
+    /// so too, unless its record was restored.
+    Standalone,
 }
 
 impl DataMarker {
     /// Every marker.
-    pub const ALL: [DataMarker; 9] = [
+    pub const ALL: [DataMarker; 10] = [
         DataMarker::Incomplete,
         DataMarker::Rewound,
         DataMarker::Origin,
@@ -38,6 +41,7 @@ impl DataMarker {
         DataMarker::Suspect,
         DataMarker::Preserved,
         DataMarker::Unsynced,
+        DataMarker::Standalone,
     ];
 }
 

@@ -184,7 +184,9 @@ impl RejoinPlanner {
 
     fn after_comparison<E>(&mut self, relation: LogRelation) -> Next<E> {
         let is_mariadb = self.state.database == Database::MariaDb;
-        let wrote_alone = self.state.overridden || self.has(DataMarker::Origin);
+        let wrote_alone = self.state.overridden
+            || self.has(DataMarker::Origin)
+            || self.has(DataMarker::Standalone);
         // A replica has confirmed everything that it received.
         let was_replica = self.has(DataMarker::Replica);
         let none_waited = is_mariadb && !self.has(DataMarker::Unconfirmed);

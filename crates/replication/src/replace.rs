@@ -38,6 +38,7 @@ pub fn retire<S: DataStore>(store: &mut S, old_data: &OldData) -> Result<(), S::
 pub fn complete<S: DataStore>(store: &mut S) -> Result<(), S::Error> {
     for marker in [
         DataMarker::Origin,
+        DataMarker::Standalone,
         DataMarker::Unconfirmed,
         DataMarker::Suspect,
         DataMarker::Unsynced,

@@ -132,6 +132,15 @@ impl PgCluster {
             && !self.data.has(DataMarker::Incomplete)?)
     }
 
+    /// Fails if the directory above the data is missing. Creating it could put the copy below an unmounted disk.
+    pub fn require_parent_directory(&self) -> Result<()> {
+        let parent = files::parent(self.data.path());
+        if !files::exists(parent)? {
+            return Err(Error::NoParentDirectory(parent.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Returns the systemd unit, or `None` without systemd.
     pub fn unit(&self) -> Option<DatabaseUnit> {
         DatabaseUnit::named(format!("postgresql@{}.service", label(&self.etc, '-')))

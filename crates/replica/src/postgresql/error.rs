@@ -34,6 +34,10 @@ pub enum Error {
         "{0} does not set data_directory to an absolute path. Only Debian's layout is supported."
     )]
     NoDataDirectory(PathBuf),
+    #[error(
+        "{0} does not exist. Mount its disk. If that disk is new, run: install -d -o postgres -g postgres {0}"
+    )]
+    NoParentDirectory(PathBuf),
     #[error("{0} is owned by root. Change its owner to postgres.")]
     NoOwner(PathBuf),
 

@@ -109,6 +109,14 @@ impl ReplicationObservation {
         }
     }
 
+    /// Returns the position up to which a primary's replica has flushed the WAL.
+    pub fn confirmed_by_replica(&self) -> Option<Lsn> {
+        let ReplicationObservation::Primary(primary) = self else {
+            return None;
+        };
+        primary.senders.iter().map(|sender| sender.flushed).max()
+    }
+
     /// Evaluates the state of a primary or a replica. `standalone` means that the driver itself has
     /// switched synchronous replication off, and could switch it on again.
     pub fn assess(&self, standalone: bool) -> Assessment {

@@ -262,14 +262,21 @@ pub fn alone(cluster: &PgCluster) -> Result<()> {
     // reload before running any query.
     role.write(cluster)?;
     match SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT) {
-        Ok(session) => role.apply(cluster, &session),
+        Ok(session) => role.apply(cluster, &session)?,
         Err(error) if error.is_refusal() => {
             settings::disable_conflicts(cluster)?;
             process::reload(cluster);
-            expect_at_start(cluster, "")
+            expect_at_start(cluster, "")?
         }
-        Err(error) => Err(error),
+        Err(error) => return Err(error),
     }
+
+    // The write grant protects these commits too, so a full disk is no reason to fail.
+    cluster
+        .data
+        .set(DataMarker::Standalone)
+        .unwrap_or_else(crate::protocol::print);
+    Ok(())
 }
 
 /// Returns whether the replica was seen in sync, and no configuration change since could have let a
@@ -298,6 +305,7 @@ pub fn both(cluster: &PgCluster) -> Result<()> {
     }
     ServerRole::Primary { keep_mb }.apply(cluster, &session)?;
     prove_that_commits_wait(cluster, &session)?;
+    cluster.data.clear(&[DataMarker::Standalone])?;
     let ReplicationObservation::Primary(primary) = ReplicationObservation::take(&session)? else {
         return Err(Error::NotPrimary);
     };

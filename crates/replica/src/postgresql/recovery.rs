@@ -3,6 +3,7 @@
 pub(crate) mod archive;
 pub(crate) mod backup;
 mod compare;
+pub mod confirmed;
 pub(crate) mod rejoin;
 pub(crate) mod replay;
 pub(crate) mod watermark;

@@ -11,7 +11,7 @@ use super::observation::ReplicationObservation;
 use super::peer::{self, PeerServer};
 use super::profile::NodeProfile;
 use super::recovery::backup::Backup;
-use super::recovery::{rejoin, watermark};
+use super::recovery::{confirmed, rejoin, watermark};
 use super::role::ServerRole;
 use super::server::{self, CLEAN_SHUTDOWN, StartMode};
 use super::session::{QUERY_TIMEOUT, SqlSession};
@@ -336,6 +336,7 @@ pub fn remove(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     cluster.verification_log().forget()?;
     files::remove(&cluster.settings_file())?;
     cluster.data.clear(&DataMarker::ALL)?;
+    confirmed::forget(cluster)?;
     ServerRole::release(cluster)?;
     if request.is_current {
         process::reload(cluster);

@@ -63,7 +63,10 @@ impl Node {
             };
         }
 
-        let is_flagged = self.state.overridden || self.has(Origin) || self.has(Preserved);
+        let is_flagged = self.state.overridden
+            || self.has(Origin)
+            || self.has(DataMarker::Standalone)
+            || self.has(Preserved);
         match self.content {
             Torn => false,
             Hidden => is_flagged,
@@ -138,6 +141,7 @@ impl Node {
         assert_eq!(self.content, Behind, "{self:?}");
         self.set(Replica)?;
         self.clear(Origin)?;
+        self.clear(DataMarker::Standalone)?;
 
         let purged = Outcome::Compared(LogRelation::OutOfReach);
         let outcome = self.choose(&[Outcome::Following, Outcome::Unusable, purged]);

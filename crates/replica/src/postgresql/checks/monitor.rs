@@ -8,7 +8,7 @@ use crate::postgresql::error::{Error, Result};
 use crate::postgresql::finding::PgFinding;
 use crate::postgresql::observation::{Assessment, ReplicationObservation};
 use crate::postgresql::process::{self, PostmasterPhase};
-use crate::postgresql::recovery::{archive, replay, watermark};
+use crate::postgresql::recovery::{archive, confirmed, replay, watermark};
 use crate::postgresql::role::ServerRole;
 use crate::postgresql::session::{HEALTH_CHECK_TIMEOUT, SqlSession};
 use crate::postgresql::settings::{self, STANDBY_NAMES};
@@ -191,6 +191,7 @@ pub fn fit(
             return Err(Error::Blocked(Box::new(PgFinding::DiskHangs)));
         }
         disk::probe(session).unwrap_or_else(crate::protocol::print);
+        confirmed::refresh(cluster, &observation).unwrap_or_else(crate::protocol::print);
     }
     report.add(findings);
     if let Err(error) = upkeep::limit_wal(cluster) {

@@ -1,5 +1,6 @@
 //! Compares the local WAL with the primary's: by identity, by timeline history and by content.
 
+use super::confirmed;
 use crate::error::SystemError;
 use crate::postgresql::checks::audit;
 use crate::postgresql::cluster::PgCluster;
@@ -77,10 +78,10 @@ impl WalComparison {
         })
     }
 
-    /// Returns whether the WAL that only this node has contains commits that did not wait for the
-    /// replica. That is certain if it has more commits than there were sessions, and assumed
-    /// if it cannot be read.
-    pub fn has_unwaited_commits(
+    /// Returns whether the WAL that only this node has contains commits that were not waiting for the
+    /// replica. That is certain if it has more commits than there were sessions, and assumed if it
+    /// cannot be read, or if the peer has lost WAL that it had confirmed.
+    pub fn has_confirmed_commits(
         &self,
         cluster: &PgCluster,
         local: &SqlSession,
@@ -99,6 +100,10 @@ impl WalComparison {
             }
             result => result?,
         };
+        if commits > 0 && confirmed::has_peer_gone_back(cluster, self.common) {
+            return Ok(true);
+        }
+
         let sessions: u64 =
             local.value("current_setting('max_connections')::int + current_setting('max_worker_processes')::int")?;
         Ok(commits > sessions || commits > 0 && audit::has_asynchronous_default(cluster, local)?)

@@ -3,7 +3,7 @@
 
 use super::backup::{self, Backup};
 use super::compare::{self, WalComparison};
-use super::{archive, replay, watermark};
+use super::{archive, confirmed, replay, watermark};
 use crate::error::SystemError;
 use crate::files;
 use crate::postgresql::checks::disk;
@@ -147,7 +147,7 @@ fn compare_logs(
 
     let control = ControlFile::read(cluster)?;
     let comparison = WalComparison::make(&session, &control, replica.replayed, peer)?;
-    let has_confirmed = comparison.has_unwaited_commits(cluster, &session, &control.wal)?;
+    let has_confirmed = comparison.has_confirmed_commits(cluster, &session, &control.wal)?;
     archive::save_backlog(cluster, &session, &control.wal, &comparison)?;
     if has_confirmed {
         return Ok(Outcome::ConfirmedCommits);
@@ -302,9 +302,12 @@ pub fn follow(cluster: &PgCluster, peer: &PeerServer) -> Result<()> {
     // `postgresql.auto.conf`.
     replay::prepare(cluster)?;
     watermark::clear(cluster)?;
+    confirmed::forget(cluster)?;
     server::end_comparison(cluster)?;
     cluster.data.set(DataMarker::Replica)?;
-    cluster.data.clear(&[DataMarker::Origin])?;
+    cluster
+        .data
+        .clear(&[DataMarker::Origin, DataMarker::Standalone])?;
     disk::forget_hang(cluster)?;
     let log = ServerLog::from_here(cluster);
     let role = ServerRole::replica_of(&peer.conninfo);

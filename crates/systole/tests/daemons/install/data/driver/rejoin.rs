@@ -98,6 +98,25 @@ fn the_archive_gets_the_old_primarys_backlog_and_never_misleads_a_rewind() {
 }
 
 #[test]
+fn a_new_disk_is_filled_after_the_command_that_the_error_names() {
+    with_clusters(|alpha, beta| {
+        pair(alpha, beta);
+        beta.sh("systemctl stop $UNIT; rm -r $(dirname $DATA)");
+        for action in ["rejoin", "rebuild", "setup"] {
+            beta.expect(
+                &format!("driver {action}"),
+                1,
+                "If that disk is new, run: install -d",
+            );
+        }
+
+        beta.sh("eval \"$(driver rejoin 2>&1 | sed -n 's/.*run: //p')\"");
+        assert!(beta.rejoins().contains("base backup"));
+        assert_eq!(beta.rows(), "alpha");
+    });
+}
+
+#[test]
 fn a_rebuild_keeps_tablespaces_and_a_linked_wal_directory_in_place() {
     with_clusters(|alpha, beta| {
         for node in [alpha, beta] {
