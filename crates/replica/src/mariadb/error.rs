@@ -84,7 +84,8 @@ pub enum Error {
     #[error("MariaDB survives SIGKILL, so its disk probably hangs. Reboot this node.")]
     Unkillable,
     #[error(
-        "{0} has no complete copy of the database. Mount its disk, or let this node copy from the primary."
+        "{0} has no complete copy of the database. Mount its disk, or let this node copy from the primary. To serve \
+         a backup that you have restored there, run `systole leave` on both nodes, and set them up again."
     )]
     Incomplete(PathBuf),
     #[error(

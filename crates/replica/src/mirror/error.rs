@@ -46,6 +46,10 @@ pub enum MirrorError {
     )]
     Unmounted(PathBuf),
     #[error(
+        "the disk of {0} has failed with an I/O error. Repair it, or mount a new one and run `systole replica rebuild mirror` on that node."
+    )]
+    DiskFailed(PathBuf),
+    #[error(
         "{0} is empty or gone, with its marker .systole-mirror. Restore the files from the other node. If you \
          emptied it on purpose, create any file in it."
     )]

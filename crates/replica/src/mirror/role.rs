@@ -155,7 +155,7 @@ pub fn hand_over(mirror: &Mirror, limit: Duration) -> Result<HandOver<MirrorErro
     let is_requested = mirror.set(Fact::Stopping, now() + 1).is_ok();
     // A pass that began earlier in this millisecond does not count.
     let asked = now() + 1;
-    if is_requested && mirror.set(Fact::Stopping, asked).is_ok() {
+    if is_requested && mirror.set(Fact::Stopping, asked).is_ok() && !has_failed_disk(mirror) {
         let is_gone = || since(mirror.get(Fact::Heard).unwrap_or_default().max(started)) > SILENCE;
         wait::within(limit, || !awaits_final_pass(mirror) || is_gone());
     }
@@ -173,7 +173,12 @@ pub fn hand_over(mirror: &Mirror, limit: Duration) -> Result<HandOver<MirrorErro
     Ok(HandOver::Complete)
 }
 
-/// Whether this node is the source. A vanished mount is a failure; `run` reports what only prevents
+fn has_failed_disk(mirror: &Mirror) -> bool {
+    let has_failed = |share| matches!(marker::open(share), Err(MirrorError::DiskFailed(_)));
+    mirror.shares.iter().any(has_failed)
+}
+
+/// Whether this node is the source. A vanished mount or a failed disk is a failure; `run` reports what only prevents
 /// copying.
 pub fn is_source(mirror: &Mirror) -> Result<bool> {
     if !mirror.shares.iter().all(|share| share.has(Fact::Source)) {

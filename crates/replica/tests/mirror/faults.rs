@@ -1,6 +1,6 @@
 //! Each fault is a finding with its fix, destroys nothing, and ends when it is fixed.
 
-use crate::machines::running;
+use crate::machines::{running, running_with_disk};
 
 #[test]
 fn a_vanished_mount_or_an_emptied_directory_deletes_nothing() {
@@ -29,6 +29,20 @@ fn a_vanished_mount_or_an_emptied_directory_deletes_nothing() {
     beta.sh("m rebuild");
     beta.matches(&alpha);
     beta.is_fine();
+}
+
+#[test]
+fn a_source_whose_disk_has_failed_gives_way_without_a_final_pass() {
+    let (_permit, alpha, beta) = running_with_disk("alpha");
+    alpha.change("echo 1 >/var/www/upload");
+    beta.matches(&alpha);
+    // EXT4_IOC_SHUTDOWN makes every access fail with EIO.
+    alpha.sh("perl -e 'ioctl(STDIN, 0x8004587d, $flags = pack(\"I\", 2)) or die $!' </var/www");
+
+    alpha.fails("m status", "the disk of /var/www has failed");
+    assert!(alpha.sh("m stop").contains("no final pass"));
+    alpha.fails("m start", "the disk of /var/www has failed");
+    assert_eq!(beta.sh("m start; cat /var/www/upload"), "1");
 }
 
 #[test]

@@ -232,3 +232,17 @@ pub fn running(prepare: &str) -> (TestPermit, Machine, Machine) {
     beta.is_fine();
     (permit, alpha, beta)
 }
+
+/// Like [`running`], but one machine has its files on an ext4 image, /tmp/disk, which gets only what is synced.
+pub fn running_with_disk(name: &str) -> (TestPermit, Machine, Machine) {
+    systole_lab::require_program("mkfs.ext4");
+    if !Path::new("/dev/loop-control").exists() {
+        systole_lab::skip("there are no loop devices");
+    }
+    running(&format!(
+        "if [ $HOSTNAME = {name} ]; then
+            mknod /dev/loop-control c 10 237; for n in {{0..127}}; do mknod /dev/loop$n b 7 $n; done
+            mkfs.ext4 -q /tmp/disk 16M; mount -o loop,commit=600,noauto_da_alloc /tmp/disk /var/www
+        fi"
+    ))
+}

@@ -1,6 +1,6 @@
 //! Switchovers and failovers.
 
-use crate::machines::running;
+use crate::machines::{running, running_with_disk};
 
 #[test]
 fn a_switchover_misses_nothing_and_raises_no_alarm() {
@@ -81,18 +81,8 @@ fn a_returning_node_sets_aside_only_what_the_peer_never_had() {
 
 #[test]
 fn an_acknowledged_pass_is_on_the_disk() {
-    ["mkfs.ext4", "debugfs"]
-        .into_iter()
-        .for_each(systole_lab::require_program);
-    if !std::path::Path::new("/dev/loop-control").exists() {
-        systole_lab::skip("there are no loop devices");
-    }
-    let (_permit, alpha, beta) = running(
-        "if [ $HOSTNAME = beta ]; then
-            mknod /dev/loop-control c 10 237; for n in {0..127}; do mknod /dev/loop$n b 7 $n; done
-            mkfs.ext4 -q /tmp/disk 16M; mount -o loop,commit=600,noauto_da_alloc /tmp/disk /var/www
-        fi",
-    );
+    systole_lab::require_program("debugfs");
+    let (_permit, alpha, beta) = running_with_disk("beta");
     for count in [2, 300] {
         alpha.change(&format!(
             "m start; mkdir /var/www/{count}; echo data | tee /var/www/{count}/{{1..{count}}}; m stop"

@@ -114,7 +114,8 @@ enum ReplicaError {
     )]
     IsPrimary,
     #[error(
-        "the peer does not run the group, so there is no primary to copy from; see systole status"
+        "the peer does not run the group, so there is no primary to copy from; see systole status. If this node had \
+         the only current data and they are gone, first run on the peer: systole takeover --now --accept-loss"
     )]
     NoPrimary,
     #[error("cannot rebuild a replica during maintenance; first run: systole maintenance off")]

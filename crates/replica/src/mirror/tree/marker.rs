@@ -11,6 +11,7 @@ use crate::mirror::error::{MirrorError, Result};
 use crate::mirror::state::{Fact, Share, hash};
 use crate::mounts;
 use rustix::fs::Mode;
+use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -84,7 +85,10 @@ pub fn open(share: &Share) -> Result<OpenDirectory> {
     if Some(depth) < share.get(Fact::MountDepth) {
         return Err(MirrorError::Unmounted(path()));
     }
-    let marker = root.as_ref().and_then(|root| find(root, &identity));
+    let marker = match &root {
+        Some(root) => find(share, root, &identity)?,
+        None => None,
+    };
     // No write is needed to use the directory, so a full disk must not fail it.
     match (root, marker) {
         (Some(root), Some(marker)) => {
@@ -128,7 +132,7 @@ pub fn adopt(share: &Share, identity: &str) -> Result<OpenDirectory> {
     };
     let root = OpenDirectory::trusted("/").and_then(|root| share.path.iter().try_fold(root, enter));
     let root = root.context("create", &share.path)?;
-    if find(&root, identity).is_none() {
+    if find(share, &root, identity)?.is_none() {
         write(share, &root, identity).context("write", share.path.join(MARKER))?;
     }
     let (depth, volume) = volume(&share.path)?;
@@ -141,7 +145,10 @@ pub fn adopt(share: &Share, identity: &str) -> Result<OpenDirectory> {
 
 /// Whether the directory has the marker of the mirror with this identity.
 pub fn has_identity(share: &Share, identity: &str) -> Result<bool> {
-    Ok(open_unchecked(share)?.is_some_and(|root| find(&root, identity).is_some()))
+    let Some(root) = open_unchecked(share)? else {
+        return Ok(false);
+    };
+    Ok(find(share, &root, identity)?.is_some())
 }
 
 /// Returns the directory's mark. See [`crate::mirror::history`].
@@ -166,10 +173,20 @@ fn set_mark(marker: &File, mark: u64) -> io::Result<()> {
 }
 
 /// Opens the marker, if it has this identity.
-fn find(root: &OpenDirectory, identity: &str) -> Option<File> {
-    let marker = root.file(MARKER).ok()?;
-    let text = io::read_to_string((&marker).take(100)).ok()?;
-    (text.trim() == identity).then_some(marker)
+fn find(share: &Share, root: &OpenDirectory, identity: &str) -> Result<Option<File>> {
+    let read = || {
+        let marker = root.file(MARKER)?;
+        let text = io::read_to_string((&marker).take(100))?;
+        io::Result::Ok((text.trim() == identity).then_some(marker))
+    };
+    match read() {
+        Ok(marker) => Ok(marker),
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => {
+            Err(MirrorError::DiskFailed(share.path.clone()))
+        }
+        // The directory's owner may have deleted the marker, or put anything in its place.
+        Err(_) => Ok(None),
+    }
 }
 
 /// Gives the marker the directory's user and group.
