@@ -11,6 +11,7 @@ mod model;
 mod promotion;
 mod report;
 mod requests;
+mod restore;
 mod roles;
 
 pub(crate) use eligibility::{check_write_grant, is_primary_for};

@@ -98,7 +98,7 @@ pub struct GrantRecord {
     #[serde(rename = "asks")]
     pub request: GrantRequest,
     /// Whether the local data may contain commits that the peer lacks, and must be set aside before
-    /// a rejoin.
+    /// a rejoin. The holder of the grant sets it while its peer has not seen that grant since a boot.
     pub aside: bool,
 }
 

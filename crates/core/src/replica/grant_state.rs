@@ -71,7 +71,26 @@ impl GrantState {
     }
 
     pub(super) fn is_stale(&self) -> bool {
-        self.record.term.grant == WriteGrant::Of(self.other())
+        self.names_peer(self.record.term)
+    }
+
+    pub(super) fn names_peer(&self, term: GrantTerm) -> bool {
+        term.grant == WriteGrant::Of(self.other())
+    }
+
+    /// Whether the peer's record gives this node the grant in a later term than its own record knows.
+    pub(super) fn has_lost_own_term(&self, theirs: GrantTerm) -> bool {
+        let ours = self.record.term.number;
+        let is_awaited = theirs.number == ours + 1 && self.record.request != GrantRequest::Nobody;
+        (1..theirs.number).contains(&ours) && theirs.grant == self.own_grant() && !is_awaited
+    }
+
+    /// Whether this node has the grant, although its peer knows another term that is no earlier and
+    /// was not forced.
+    pub(super) fn is_superseded_by(&self, theirs: GrantTerm) -> bool {
+        let ours = self.record.term;
+        let is_forced = self.names_peer(theirs) && is_seized_by(theirs, self.other());
+        self.has_grant() && theirs.number >= ours.number && theirs != ours && !is_forced
     }
 
     /// Who permits a node to write alone if its peer is unreachable, such as the witness. `None`
@@ -102,10 +121,15 @@ impl GrantState {
         let before = self.record.term.number;
         let overridden =
             self.record.aside || self.has_grant() || before == 0 || term.number > before + 2;
+        let aside = match term.grant {
+            WriteGrant::Of(_) => overridden && self.names_peer(term),
+            // Only a rejoin ends that protection.
+            WriteGrant::Both(_) => self.record.aside && !self.has_grant(),
+        };
         GrantRecord {
             term,
             request: GrantRequest::Nobody,
-            aside: overridden && term.grant == WriteGrant::Of(self.other()),
+            aside,
         }
     }
 
@@ -126,7 +150,8 @@ impl GrantState {
                 is_next && request != GrantRequest::Nobody
             }
             WriteGrant::Of(_) => other.term.number > term.number,
-            WriteGrant::Both(_) => is_next && term.number > 0,
+            // Only the holder returns the grant. If it has no record of that, it was restored and may have written since.
+            WriteGrant::Both(_) => is_next && term.number > 0 && !self.has_grant(),
         };
         let gives_way =
             request != GrantRequest::Arbiter && (other.request, self.me) > (request, self.other());
@@ -252,8 +277,7 @@ impl GrantState {
 
     /// Whether the current term has a number that `seize` gives to this node.
     pub(super) fn is_seized(&self) -> bool {
-        let number = self.record.term.number;
-        number >= 2 * JUMP && number % JUMP == u64::from(self.me.0)
+        is_seized_by(self.record.term, self.me)
     }
 
     /// Gives up the permission to write alone. The peer must know that permission's current version
@@ -282,6 +306,10 @@ impl GrantState {
         }
         self.record = record;
     }
+}
+
+fn is_seized_by(term: GrantTerm, node: NodeIndex) -> bool {
+    term.number >= 2 * JUMP && term.number % JUMP == u64::from(node.0)
 }
 
 /// Returns the witness's next numbered decision (term), if it lets `node_index` write alone. No

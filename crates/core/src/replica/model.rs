@@ -13,6 +13,8 @@
 //! The transitions are the production code (`GrantState`, `grant`). systole-sim covers timing and
 //! operator overrides.
 
+mod restore;
+
 use super::grant_state::{GrantState, GroupHolder, grant};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -327,17 +329,8 @@ fn work(
     }
 }
 
-/// Returns all reachable states, or `None` if any of them violates an invariant.
-fn explore(arbiter: GrantArbiter, bug: Option<GrantBug>) -> Option<BTreeSet<GrantModelState>> {
-    explore_with_state_loss(arbiter, bug, None)
-}
-
-/// Like `explore`, but the node `forgetful` may lose its state directory.
-fn explore_with_state_loss(
-    arbiter: GrantArbiter,
-    bug: Option<GrantBug>,
-    forgetful: Option<NodeIndex>,
-) -> Option<BTreeSet<GrantModelState>> {
+/// Returns a primary and a replica that are in sync.
+fn first_state(arbiter: GrantArbiter, forgetful: Option<NodeIndex>) -> GrantModelState {
     let record = GrantRecord {
         term: GrantTerm {
             number: 1,
@@ -354,11 +347,25 @@ fn explore_with_state_loss(
         peer_was_settled: false,
         may_lose_state: forgetful == Some(NodeIndex(node_index)),
     };
-    let mut open = vec![(
+    (
         node(0, DatabaseMode::Both),
         node(1, DatabaseMode::Follows),
         GrantTerm::UNKNOWN,
-    )];
+    )
+}
+
+/// Returns all reachable states, or `None` if any of them violates an invariant.
+fn explore(arbiter: GrantArbiter, bug: Option<GrantBug>) -> Option<BTreeSet<GrantModelState>> {
+    explore_with_state_loss(arbiter, bug, None)
+}
+
+/// Like `explore`, but the node `forgetful` may lose its state directory.
+fn explore_with_state_loss(
+    arbiter: GrantArbiter,
+    bug: Option<GrantBug>,
+    forgetful: Option<NodeIndex>,
+) -> Option<BTreeSet<GrantModelState>> {
+    let mut open = vec![first_state(arbiter, forgetful)];
     let mut seen = BTreeSet::from_iter(open.clone());
     let mut next = Vec::new();
     while let Some((a, b, kept)) = open.pop() {

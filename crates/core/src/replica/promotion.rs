@@ -43,6 +43,8 @@ pub(super) enum PromotionObjection {
     NotComparable,
     /// The script would refuse the promotion, so taking the write grant would only make the peer stale.
     Incomplete,
+    /// The record of the write grant was restored from a snapshot.
+    OldRecord,
 }
 
 impl PromotionObjection {
@@ -56,6 +58,10 @@ impl PromotionObjection {
             PromotionObjection::Incomplete => format!(
                 "the replica on this node may have lost commits in a crash, and must first catch up with {peer}. \
                  If {peer} cannot return, see `{ShowStatus}` here"
+            ),
+            PromotionObjection::OldRecord => format!(
+                "this node's state is older than that of {peer}, as after a restore, so {peer} must be promoted; \
+                 see `{ShowStatus}` there"
             ),
             PromotionObjection::Diverged => {
                 format!(
@@ -127,11 +133,13 @@ impl LocalReplica {
         let is_named = self
             .announcement_of(peer)
             .is_some_and(|theirs| theirs.term.grant == self.grant.own_grant());
-        let has_everything = matches!(
-            self.compare(peer, false),
-            DataComparison::Ahead | DataComparison::Equal
-        );
-        is_named && has_everything && !self.is_origin() && self.is_comparing(group, peer)
+        is_named && self.has_all_data_of(peer) && self.is_comparing(group, peer)
+    }
+
+    /// Whether the logs alone show that the local data are at least as new as the peer's.
+    pub(super) fn has_all_data_of(&self, peer: &Peer) -> bool {
+        let comparison = self.compare(peer, false);
+        matches!(comparison, DataComparison::Ahead | DataComparison::Equal) && !self.is_origin()
     }
 
     /// The state of the local replica, to be sent in this node's heartbeat.
@@ -149,7 +157,7 @@ impl LocalReplica {
         })
     }
 
-    /// Whether to hide the local log position, so that a peer without a record cannot reclaim the grant.
+    /// Whether to hide the local log position, so that a peer with an old record or none cannot reclaim the grant.
     /// An unconfirmed write may yet replace the announced record with one that lets this node write.
     fn withholds_position(&self, cluster: &Cluster) -> bool {
         let partner = cluster.context().partner();
@@ -157,7 +165,7 @@ impl LocalReplica {
         cluster.settings.rules.include(Rules::LateEvidence)
             && !matches!(cluster.grant_store, GrantPersistence::Written)
             && self.grant.is_stale()
-            && theirs.is_none_or(|theirs| theirs.term.number == 0)
+            && theirs.is_none_or(|theirs| theirs.term.number < self.term().number)
     }
 
     fn compare(&self, peer: &Peer, in_sync: bool) -> DataComparison {
@@ -183,7 +191,10 @@ impl LocalReplica {
         // compared after it.
         let decided = self.grant.record.request != GrantRequest::Nobody
             || self.grant_override == Some(GrantOverride::AcceptLoss);
-        if decided || !self.is_comparing(group, peer) {
+        let peer_could_start = group.is_free() && !is_out(peer, group);
+        if !decided && peer_could_start && self.yields_to_later_term(cx, peer) {
+            PromotionDecision::Refused(PromotionObjection::OldRecord)
+        } else if decided || !self.is_comparing(group, peer) {
             PromotionDecision::AsUsual
         } else if self.term().number == 0 {
             self.first_promotion(cx.clock, peer)
@@ -240,15 +251,13 @@ impl LocalReplica {
         let new_setup = report.data.is_some_and(|data| data.origin) || self.is_origin() && in_sync;
         // Do not wait for a peer that cannot run the group: even if its log is longer, the extra
         // writes were usually never committed.
-        let fitness = peer.claim(group.settings.id).map(|claim| claim.fitness);
-        let peer_is_out = peer.is_leaving()
-            || matches!(fitness, None | Some(Fitness::Failed | Fitness::NoCarrier));
+        let peer_is_out = is_out(peer, group);
         match self.compare(peer, true) {
             DataComparison::Behind if new_setup => {
                 PromotionDecision::Refused(PromotionObjection::PeerIsAhead)
             }
             _ if self.grant.has_grant() && !self.verified && !peer_is_out => {
-                self.promotion_with_grant(cx.clock, peer)
+                self.promotion_with_grant(cx, peer)
             }
             _ if self.verified || !in_sync => PromotionDecision::AsUsual,
             DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
@@ -268,18 +277,19 @@ impl LocalReplica {
     /// Decides on promoting a node that is permitted to write alone. The stale peer is ahead only
     /// if this node's disk lost writes, which is too rare to justify waiting for the peer's crash
     /// recovery.
-    fn promotion_with_grant(&self, clock: &CoreClock, peer: &Peer) -> PromotionDecision {
+    fn promotion_with_grant(&self, cx: RuleContext<'_>, peer: &Peer) -> PromotionDecision {
         let may_be_ahead = self
             .report_of(peer)
             .and_then(|report| report.data)
             .is_none_or(|data| data.follower);
         let is_open = || {
             self.comparing_since
-                .is_none_or(|since| !clock.due(since + POSITION_TIMEOUT))
+                .is_none_or(|since| !cx.clock.due(since + POSITION_TIMEOUT))
         };
+        let lacks_position = may_be_ahead && self.compare(peer, true) == DataComparison::Unknown;
         if self.has_lost_its_log_tail(peer) {
             PromotionDecision::Refused(PromotionObjection::PeerIsAhead)
-        } else if may_be_ahead && self.compare(peer, true) == DataComparison::Unknown && is_open() {
+        } else if (lacks_position || self.is_grant_contested(cx, peer)) && is_open() {
             PromotionDecision::Pending
         } else {
             PromotionDecision::AsUsual
@@ -300,4 +310,10 @@ impl LocalReplica {
         self.comparing_since
             .is_none_or(|since| !clock.due(since + timeout))
     }
+}
+
+/// Whether the peer cannot run the group, whatever its data are.
+fn is_out(peer: &Peer, group: &ManagedGroup) -> bool {
+    let fitness = peer.fitness(group.settings.id);
+    peer.is_leaving() || matches!(fitness, None | Some(Fitness::Failed | Fitness::NoCarrier))
 }

@@ -10,7 +10,7 @@ use crate::node::progress::requested_at;
 use crate::peer::Peer;
 use systole_types::api::command::SuggestedCommand::{AcceptLoss, ShowStatus, TakeoverNow};
 use systole_types::api::output::{Event, ReplicationChange};
-use systole_types::grant::{GrantArbiter, GrantRequest, SyncState};
+use systole_types::grant::{GrantArbiter, GrantRequest, SyncState, WriteGrant};
 use systole_types::message::beat::Fitness;
 use systole_types::settings::rules::Rules;
 use systole_types::status::ReplicationStatus;
@@ -76,7 +76,10 @@ impl ManagedGroup {
                 "{other} was allowed to write without its replica. The replica on this node was in sync at the \
                  last contact, so it lacks only writes committed since then"
             ),
-            _ => format!(
+            None => format!(
+                "the replica on this node is stale: {other} was allowed to write without it, and may have done so"
+            ),
+            Some(_) => format!(
                 "the replica on this node is stale: it lacks the writes that {other} committed without it"
             ),
         };
@@ -210,8 +213,10 @@ impl LocalReplica {
 
         let other = &peer.name;
         let theirs = self.announcement_of(peer)?.term;
+        let may_have_had_grant = theirs.grant == self.grant.own_grant()
+            || theirs.grant == WriteGrant::Both(GrantArbiter::Fence);
         let node = match (self.term().number, theirs.number) {
-            (0, 1..) if theirs.grant == self.grant.own_grant() => "this node".to_owned(),
+            (0, 1..) if may_have_had_grant => "this node".to_owned(),
             (1.., 0) => other.to_string(),
             _ => return None,
         };

@@ -227,16 +227,26 @@ impl LocalReplica {
         }
         let grant_state = &self.grant;
         let holder = holder_of(cluster, &cluster.groups[index], peer);
-        let heard = self
+        let mut heard = self
             .announcement_of(peer)
             .and_then(|announcement| grant_state.on_announcement(announcement, holder));
+        if let Some(record) = &mut heard
+            && !cluster.settings.rules.include(Rules::LateEvidence)
+        {
+            record.aside &= grant_state.names_peer(record.term);
+        }
         let answered = || {
             self.witness_term
                 .and_then(|(identity, term)| grant_state.on_witness_term(identity, term))
         };
-        heard
+        self.keep_commits_since_restore(cluster.context(), &cluster.groups[index], peer)
+            .or(heard)
+            .or_else(|| self.note_unseen_commits(cluster.context(), peer))
             .or_else(|| self.rejoined(cluster, peer))
             .or_else(answered)
+            .or_else(|| {
+                self.reclaim_restored_grant(cluster.context(), &cluster.groups[index], peer)
+            })
             .or_else(|| self.settle_without_witness(cluster, peer, holder))
             .or_else(|| self.raise_ignored_term(cluster, index, peer))
             .or_else(|| match self.needs_grant(cluster, index, peer) {
