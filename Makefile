@@ -56,7 +56,7 @@ export CHAOS_SERIAL = 1
 # The number of seeds of each kind in make sim, and the first one. Data seeds are slow, so it runs a fifth as many.
 SIM_SEEDS = 20000
 SIM_FROM = 0
-SIM_KINDS = plain data harmless bystander moves host-probe ready outage changes observer scopes
+SIM_KINDS = plain data accidents harmless bystander moves host-probe ready outage changes observer scopes
 # Of the exhaustive cases (scopes), it runs one in every SIM_STRIDE.
 SIM_STRIDE = 50
 SIMULATOR = cargo run --locked --profile sim --package systole-seeds --
@@ -250,7 +250,7 @@ test-drbd: setup-volume $(if $(SYSTOLE_PROGRAM),,programs) ## test DRBD by hand 
 
 test-volume: setup-test-full setup-volume $(if $(SYSTOLE_PROGRAM),,programs) ## test the replicated volume in two QEMU guests (options: ONLY=guide FAULTS=30 SOAK_MINUTES=15)
 	$(SUDO) scripts/volume/image.sh --mysql
-	$(SUDO) scripts/volume/scenarios.py $$(dirname $(PROGRAM)) $(ONLY)
+	SYSTOLE_RELEASED=$$($(XTASK) earlier $(lastword $(RELEASED)) systole) $(SUDO) scripts/volume/scenarios.py $$(dirname $(PROGRAM)) $(ONLY)
 	$(if $(ONLY),,GUEST_SUITE=trixie $(SUDO) scripts/volume/scenarios.py $$(dirname $(PROGRAM)) guide foreign_configuration)
 
 interop: setup-test ## run the remaining scenarios against Debian's Heartbeat (an hour)
@@ -285,7 +285,7 @@ sim: ## simulate clusters with random faults and check the invariants (options: 
 	@failed=; for kind in $(SIM_KINDS); do \
 		case $$kind in \
 		scopes) arguments="scopes --stride $(SIM_STRIDE)";; \
-		data|observer) arguments="check --$$kind --from $(SIM_FROM) --seeds $$(($(SIM_SEEDS) / 5))";; \
+		data|accidents|observer) arguments="check --$$kind --from $(SIM_FROM) --seeds $$(($(SIM_SEEDS) / 5))";; \
 		*) arguments="check --$$kind --from $(SIM_FROM) --seeds $(SIM_SEEDS)";; \
 		esac; \
 		$(SIMULATOR) $$arguments --jobs $$(nproc) || failed="$$failed $$kind"; \

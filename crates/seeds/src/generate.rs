@@ -4,6 +4,7 @@
 //! Several families of faults use a random generator of their own, so that changing one leaves the
 //! rest of a seed's script unchanged.
 
+pub(crate) mod accidents;
 pub(crate) mod changes;
 mod data;
 mod half_broken;

@@ -27,7 +27,7 @@ pub const PLAIN: SeedKind = SeedKind {
 };
 
 /// Every kind. `SIM_KINDS` in the Makefile names them too.
-pub static KINDS: [SeedKind; 10] = [
+pub static KINDS: [SeedKind; 11] = [
     PLAIN,
     SeedKind {
         name: "data",
@@ -35,6 +35,11 @@ pub static KINDS: [SeedKind; 10] = [
         invariants: &[
             S1, S3, S4, S5, S7, S10, L1, L2, L7, L12, L13, V1, V2, V3, D1, D2,
         ],
+    },
+    SeedKind {
+        name: "accidents",
+        run: run::run_accident,
+        invariants: &[L2, D1],
     },
     SeedKind {
         name: "harmless",

@@ -24,7 +24,7 @@ const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [KIND]
        systole-sim figure
        systole-sim record SEED NODE DIR
        systole-sim replay FILE
-KIND is one of --plain (the default), --harmless, --bystander, --moves, --host-probe, --data, --ready, --outage, --changes and --observer";
+KIND is one of --plain (the default), --harmless, --bystander, --moves, --host-probe, --data, --accidents, --ready, --outage, --changes and --observer";
 /// The number of trace lines shown for a failed seed without `--verbose`.
 const LAST_LINES: usize = 40;
 

@@ -8,6 +8,7 @@ mod tests;
 
 pub use changes::run_changes;
 
+use crate::generate::accidents::{PeerState, generate_accident};
 use crate::generate::moves::generate_move;
 use crate::generate::no_harm::{ACTIVE, generate_bystander_faults};
 use crate::generate::verdicts::generate_episode;
@@ -157,16 +158,7 @@ pub fn run_data(seed: u64, traced: bool) -> RunReport {
     let script = generate_data(seed);
     let story = |world: &mut SimWorld| {
         apply_script(world, &script)?;
-        world.repair_all();
-        world.run(LEFTOVERS + 40 * SECOND)?;
-        await_end_of_maintenance(world)?;
-        if world.may_have_lost_a_grant() {
-            choose_data_by_hand(world)?;
-        }
-        converge(world)?;
-        world.run(5 * SECOND)?;
-        world.demand_in_sync()?;
-        check_loss_of_nodes(world)
+        check_recovery_of_data(world)
     };
     RunReport {
         seed,
@@ -176,6 +168,43 @@ pub fn run_data(seed: u64, traced: bool) -> RunReport {
         )
         .0
     }
+}
+
+/// Runs one random restore or loss of state. Beside a peer that is up, no write may be rolled back,
+/// and no operator may be needed.
+pub fn run_accident(seed: u64, traced: bool) -> RunReport {
+    let case = generate_accident(seed);
+    let story = |world: &mut SimWorld| {
+        apply_script(world, &case.script)?;
+        if case.peer == PeerState::Up {
+            if world.has_served_without_a_write() {
+                let what = "old data were served beside a peer that had newer ones".to_owned();
+                world.oracle.violate(Invariant::D1, world.now, what);
+            }
+            if !case.may_need_operator {
+                world.demand_in_sync()?;
+            }
+        }
+        check_recovery_of_data(world)
+    };
+    let world = SimWorld::new(case.script.plan.clone(), case.script.seed, traced);
+    RunReport {
+        seed,
+        ..play_in(world, story).0
+    }
+}
+
+fn check_recovery_of_data(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+    world.repair_all();
+    world.run(LEFTOVERS + 40 * SECOND)?;
+    await_end_of_maintenance(world)?;
+    if world.may_have_lost_a_grant() {
+        choose_data_by_hand(world)?;
+    }
+    converge(world)?;
+    world.run(5 * SECOND)?;
+    world.demand_in_sync()?;
+    check_loss_of_nodes(world)
 }
 
 /// Acts as the operator of a pair that has lost records of the write grant: clears failed stops, which

@@ -76,9 +76,8 @@ impl SimWorld {
                 ms,
                 noticed: told,
             } => self.freeze(*node, ms * MS, *told),
-            SimAction::SaveState { node } => {
-                self.nodes[*node].backup = self.nodes[*node].disk.clone()
-            }
+            SimAction::SaveState { node } => self.take_snapshot(*node),
+            SimAction::Restore { node, parts } => self.restore(*node, *parts),
             SimAction::Harm { node, damage } => self.damage_state(*node, *damage),
             SimAction::Revert { node, back_ms } => self.revert_node(*node, back_ms * MS),
             SimAction::StepClock { node, seconds } => self.step_clock(*node, *seconds),

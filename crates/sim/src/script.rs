@@ -97,8 +97,10 @@ pub enum SimAction {
     /// Freezes the whole node, including its clock and address lifetimes. If `noticed`, the node
     /// detects the freeze afterwards, as after a suspend; a paused VM does not.
     Freeze { node: usize, ms: u64, noticed: bool },
-    /// Copies persistent state for [`StateDamage::Old`], which otherwise restores that of the first boot.
+    /// Takes a snapshot of the node's state and data. Without one, those of the first boot are restored.
     SaveState { node: usize },
+    /// Cuts the node's power, and restores parts of its snapshot.
+    Restore { node: usize, parts: RestoredParts },
     /// Damages persistent state, which the daemon notices at its next start.
     Harm { node: usize, damage: StateDamage },
     /// Cuts the power and rolls back disk and clock, as on a read-only image, so that the daemon
@@ -124,6 +126,14 @@ pub enum SimAction {
     WitnessForgets,
     /// Repairs all faults: links, agents, stalls and power.
     Repair,
+}
+
+/// The parts of a snapshot that are put back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestoredParts {
+    Data,
+    State,
+    Both,
 }
 
 /// Damage to the persistent state of a node.
@@ -178,7 +188,8 @@ impl SimAction {
                 damage: StateDamage::Old,
                 ..
             }
-            | SimAction::SaveState { .. } => SimFaultKind::StateOld,
+            | SimAction::SaveState { .. }
+            | SimAction::Restore { .. } => SimFaultKind::StateOld,
             SimAction::Revert { .. } => SimFaultKind::Revert,
             SimAction::StepClock { .. } => SimFaultKind::WallClock,
             SimAction::CommandToAll { .. } => SimFaultKind::Both,

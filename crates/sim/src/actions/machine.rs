@@ -22,16 +22,22 @@ impl SimWorld {
                 w.nodes[index].name
             )
         });
-        self.oracle.forgets(index, self.now);
-        if matches!(damage, StateDamage::Lost | StateDamage::Old) {
-            self.witness.damaged_records.insert(index);
-        }
         match damage {
             StateDamage::Lost => self.forget_grants(index),
             StateDamage::Old => self.excuse_data(),
             StateDamage::LogTail => self.lose_log_tail(index),
             StateDamage::Torn => {}
         }
+        self.damage_files(index, damage);
+    }
+
+    /// Applies damage to the state directory, without excusing any loss of data.
+    pub(crate) fn damage_files(&mut self, index: usize, damage: StateDamage) {
+        self.oracle.forgets(index, self.now);
+        if matches!(damage, StateDamage::Lost | StateDamage::Old) {
+            self.witness.damaged_records.insert(index);
+        }
+
         let peer_index = self.random.index(self.nodes.len());
         let node = &mut self.nodes[index];
         match damage {

@@ -1,10 +1,14 @@
 //! Simulated replication: a primary that commits writes continuously, a replica, and script actions
 //! such as promote. Each commit checks invariant D1, that no committed write is lost.
 
+mod log;
+mod restore;
+
 use crate::clock::{MS, SECOND};
 use crate::network::SimLinkKind;
 use crate::oracle::{Invariant, InvariantViolation};
 use crate::world::{ScheduledEvent, SimWorld};
+use log::{StoredData, WriteLog};
 use systole_replication::markers::{DataMarker, MarkerSet};
 use systole_replication::rejoin::{
     Conclusion, Database, LocalState, LogRelation, OldData, Outcome, RejoinPlanner, Step,
@@ -12,7 +16,7 @@ use systole_replication::rejoin::{
 use systole_types::grant::{
     GrantRequest, ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState,
 };
-use systole_types::replication::{DataState, LogPosition, ReplicaFacts};
+use systole_types::replication::{DataState, ReplicaFacts};
 use systole_types::{GroupCondition, GroupId, Input, RequestId};
 
 /// The data of one group.
@@ -20,6 +24,15 @@ use systole_types::{GroupCondition, GroupId, Input, RequestId};
 pub(crate) struct ReplicatedData {
     /// The number of the newest committed write.
     pub(crate) committed: u64,
+    /// The history that has led to that write. Every later primary must continue it.
+    due: WriteLog,
+    /// The newest write before the last restore. A restored node may serve without the writes up to
+    /// this one, as a single server would, but its peer must not discard them.
+    restored_after: u64,
+    /// A node was restored, and the records of the write grant have not been current since.
+    has_old_records: bool,
+    /// Both nodes have been primaries at once since that restore.
+    has_two_histories: bool,
     replicas: [SimReplica; 2],
     /// The forced takeover that currently puts this group's data at risk.
     forced: Option<ForcedTakeover>,
@@ -57,25 +70,48 @@ impl ReplicatedData {
 
     /// Returns whether the records of the write grant may be wrong through no fault of Systole.
     pub(crate) fn is_misled(&self) -> bool {
+        self.may_lose_writes() || self.has_old_records
+    }
+
+    fn may_lose_writes(&self) -> bool {
         self.is_excused() || self.forgot == [true; 2]
+    }
+
+    fn has_doubtful_records(&self) -> bool {
+        self.excused || self.has_old_records || self.forgot != [false; 2]
+    }
+
+    fn has_every_write(&self, node: usize) -> bool {
+        self.log(node).continues(&self.due)
+    }
+
+    /// Gives the replica every write of its primary.
+    fn replicate(&mut self, primary: usize) {
+        let replica = &mut self.replicas[1 - primary].stored;
+        replica.log.clone_from(&self.due);
+        replica.has_followed = true;
+
+        let primary = &mut self.replicas[primary].stored;
+        primary.unshared_since = None;
+        primary.confirmed_by_peer = Some(self.committed);
+    }
+
+    fn log(&self, node: usize) -> &WriteLog {
+        &self.replicas[node].stored.log
     }
 
     /// Returns whether the node has every committed write, and no record that proves it was lost.
     pub(crate) fn is_complete_on(&self, node: usize) -> bool {
-        self.replicas[node].position == self.committed && !self.excused && self.forgot == [false; 2]
+        self.has_every_write(node) && !self.has_doubtful_records()
     }
 }
 
 #[derive(Debug, Clone, Default)]
 struct SimReplica {
-    /// The newest write up to which this node has the complete history.
-    position: u64,
-    /// True if this node has committed writes that the peer lacked when it carried on as primary.
-    orphans: bool,
+    stored: StoredData,
+    snapshot: StoredData,
     standalone: bool,
     follows: bool,
-    /// This node has received writes since its last promotion.
-    has_followed: bool,
     /// The core's latest instruction for this replica, and whether the script action that carries
     /// it out has run.
     instruction: Option<(ReplicaInstruction, bool)>,
@@ -84,19 +120,33 @@ struct SimReplica {
 
 /// Asks the drivers' planner whether either database would drop the commits that the primary lacks.
 /// This is the worst case: they look as if they were waiting, so only the core's flag can save them.
-fn rejoin_discards_extra_commits(overridden: bool) -> bool {
+/// After a restore, which the core may not notice, the driver's own notes count too.
+fn rejoin_discards_extra_commits(data: &ReplicatedData, node: usize, overridden: bool) -> bool {
+    let stored = &data.replicas[node].stored;
+    let markers = MarkerSet::default()
+        .with(DataMarker::Unconfirmed, true)
+        .with(DataMarker::Replica, stored.has_followed)
+        .with(
+            DataMarker::Standalone,
+            stored.wrote_alone && data.has_old_records,
+        );
+    let has_peer_gone_back = stored
+        .confirmed_by_peer
+        .is_some_and(|number| !data.log(1 - node).contains(number));
+
     [Database::MariaDb, Database::PostgreSql]
         .into_iter()
         .any(|database| {
             let state = LocalState {
                 database,
-                markers: MarkerSet::default().with(DataMarker::Unconfirmed, true),
+                markers,
                 overridden,
                 replaced_recently: false,
                 set_aside: 0,
             };
             let conclusion = RejoinPlanner::run::<()>(state, |step| {
                 Ok(match step {
+                    Step::Compare if has_peer_gone_back => Outcome::ConfirmedCommits,
                     Step::Compare => Outcome::Compared(LogRelation::Diverged { rewindable: true }),
                     Step::Rewind(_) => Outcome::Rewound,
                     Step::Follow => Outcome::Following,
@@ -109,9 +159,7 @@ fn rejoin_discards_extra_commits(overridden: bool) -> bool {
 impl SimWorld {
     /// Returns whether a node that was allowed to write alone may have lost its record of that.
     pub fn may_have_lost_a_grant(&self) -> bool {
-        self.data
-            .iter()
-            .any(|data| data.excused || data.forgot != [false; 2])
+        self.data.iter().any(ReplicatedData::has_doubtful_records)
     }
 
     /// Returns the indexes of the groups that have a replica.
@@ -123,14 +171,9 @@ impl SimWorld {
 
     /// Do both nodes have all committed writes, and will the next write go to both?
     fn is_in_sync(&self, group: usize) -> bool {
-        let ReplicatedData {
-            committed: confirmed,
-            replicas,
-            ..
-        } = &self.data[group];
-        let whole = replicas
-            .iter()
-            .all(|replica| replica.position == *confirmed);
+        let data = &self.data[group];
+        let replicas = &data.replicas;
+        let whole = (0..2).all(|node| data.has_every_write(node));
         whole
             && (0..2).any(|node| {
                 self.writes(node, group) && !replicas[node].standalone && replicas[1 - node].follows
@@ -140,9 +183,7 @@ impl SimWorld {
     /// Returns whether the group has a replica on this node that lacks committed writes.
     pub(crate) fn is_replica_behind(&self, node: usize, group: usize) -> bool {
         let data = &self.data[group];
-        data.replicas
-            .get(node)
-            .is_some_and(|replica| replica.position < data.committed)
+        node < data.replicas.len() && !data.has_every_write(node)
     }
 
     /// Checks invariant L2 (recovery after faults) for replicas: each must be in sync. Allows time
@@ -175,7 +216,7 @@ impl SimWorld {
             let requested = u64::from(record.request == GrantRequest::Arbiter);
             data.highest_term = data.highest_term.max(record.term.number + requested);
         }
-        if !data.excused && data.forgot == [false; 2] {
+        if !data.has_doubtful_records() {
             return;
         }
 
@@ -192,6 +233,8 @@ impl SimWorld {
         });
         if is_announced && self.is_in_sync(group) && !self.witness.is_forked() {
             self.data[group].excused = false;
+            self.data[group].has_old_records = false;
+            self.data[group].has_two_histories = false;
             self.data[group].forgot = [false; 2];
         }
     }
@@ -244,7 +287,7 @@ impl SimWorld {
             .iter_mut()
             .filter_map(|data| data.replicas.get_mut(node))
         {
-            replica.position = replica.position.saturating_sub(10);
+            (0..10).for_each(|_| replica.stored.log.drop_newest());
         }
     }
 
@@ -291,10 +334,12 @@ impl SimWorld {
     /// Promotes a replica. Its commits wait for the peer until the core makes it standalone.
     pub(crate) fn promote(&mut self, node: usize, group: usize) {
         if self.plan.groups()[group].replica.is_some() && !self.writes(node, group) {
+            let next_write = self.data[group].committed + 1;
             let replica = &mut self.data[group].replicas[node];
             replica.standalone = false;
             replica.follows = false;
-            replica.has_followed = false;
+            replica.stored.has_followed = false;
+            replica.stored.unshared_since = Some(next_write);
             if let Some((_, done)) = &mut replica.instruction {
                 *done = false;
             }
@@ -330,6 +375,7 @@ impl SimWorld {
             awake == [true; 2] && lan.is_some_and(|link| self.hosts_connected(0, 1, link));
         for group in self.replicated_groups() {
             for node in (0..2).filter(|node| awake[*node]) {
+                self.refuse_forked_replica(node, group, connected);
                 self.run_verbs(node, group, connected);
                 self.commit(node, group, connected);
             }
@@ -343,6 +389,39 @@ impl SimWorld {
         }
         let pause = self.random.below(150) + 20;
         self.push(self.now + pause * MS, ScheduledEvent::Replication);
+    }
+
+    /// A primary sends its log to no replica that has writes of another history.
+    fn refuse_forked_replica(&mut self, writer: usize, group: usize, connected: bool) {
+        let data = &self.data[group];
+        if !data.log(writer).continues(data.log(1 - writer))
+            && self.streams(writer, group, connected)
+        {
+            self.data[group].replicas[1 - writer].follows = false;
+        }
+    }
+
+    /// Makes the node a replica of its peer, and checks that it keeps the writes which the peer lacks.
+    fn rejoin(&mut self, node: usize, group: usize, overridden: bool) {
+        let data = &mut self.data[group];
+        let primary = data.log(1 - node).clone();
+        let discards = !primary.continues(data.log(node))
+            && !data.may_lose_writes()
+            && rejoin_discards_extra_commits(data, node, overridden);
+
+        let replica = &mut data.replicas[node];
+        replica.follows = true;
+        replica.stored.log.rewind_to(&primary);
+        replica.stored.unshared_since = None;
+        replica.stored.confirmed_by_peer = None;
+        replica.stored.wrote_alone = false;
+        if discards {
+            let what = format!(
+                "{} discards committed writes of group {group} without keeping a backup",
+                self.nodes[node].name
+            );
+            self.oracle.violate(Invariant::D1, self.now, what);
+        }
     }
 
     fn streams(&self, writer: usize, group: usize, connected: bool) -> bool {
@@ -363,29 +442,13 @@ impl SimWorld {
         let Some((instruction, done)) = data.replicas[node].instruction else {
             return;
         };
-        // A node that rejoins as a replica loses committed writes if the primary lacks them and has
-        // committed nothing since.
-        let drops = data.replicas[node].position == data.committed
-            && data.replicas[1 - node].position != data.committed;
-        let drops = (drops || data.replicas[node].orphans) && !data.is_misled();
         let replica = &mut data.replicas[node];
         match instruction.role {
             ReplicaRole::Standalone | ReplicaRole::Synchronous if writes && !done => {
                 replica.standalone = instruction.role == ReplicaRole::Standalone
             }
             ReplicaRole::Rejoin { aside } if !writes && !replica.follows && source => {
-                replica.follows = true;
-                // After the rejoin, the two nodes' data no longer diverges.
-                data.replicas
-                    .iter_mut()
-                    .for_each(|replica| replica.orphans = false);
-                if drops && rejoin_discards_extra_commits(aside) {
-                    let what = format!(
-                        "{} discards committed writes of group {group} without keeping a backup",
-                        self.nodes[node].name
-                    );
-                    self.oracle.violate(Invariant::D1, self.now, what);
-                }
+                self.rejoin(node, group, aside)
             }
             _ => {}
         }
@@ -394,7 +457,7 @@ impl SimWorld {
         let fit = match self.streams(writer, group, connected) {
             _ if writes && self.is_database_down(node, group) => Err("it does not run".to_owned()),
             true if !replicas[writer].standalone
-                && replicas[0].position == replicas[1].position =>
+                && replicas[0].stored.log == replicas[1].stored.log =>
             {
                 Ok(SyncState::InSync)
             }
@@ -407,15 +470,12 @@ impl SimWorld {
             .is_some_and(|settings| settings.reports)
         {
             let at_rest = !writes && fit == Ok(SyncState::Unknown);
-            let position = at_rest.then_some(LogPosition {
-                timeline: 1,
-                offset: replicas[node].position,
-            });
+            let position = at_rest.then(|| replicas[node].stored.position());
             facts.data = DataState {
                 identity: Some(1),
                 position,
                 origin: false,
-                follower: replicas[node].has_followed,
+                follower: replicas[node].stored.has_followed,
             };
         }
         let replica = &mut self.data[group].replicas[node];
@@ -443,6 +503,7 @@ impl SimWorld {
         let streams = self.streams(node, group, connected);
         let healthy = !self.is_database_down(node, group);
         let writes = self.writes(node, group);
+        let has_second_primary = self.writes(1 - node, group);
         let late = self.random.chance(500);
         let risk = self.plan.groups()[group]
             .replica
@@ -452,20 +513,26 @@ impl SimWorld {
         if !writes || !healthy || !alone && !streams {
             return;
         }
-        let lacks = data.replicas[node].position != data.committed;
-        data.replicas[1 - node].orphans |= lacks && !data.replicas[1 - node].follows;
+        let lacks = !data.has_every_write(node);
+        let lacks_recent_write = lacks && data.committed > data.restored_after;
         data.committed += 1;
-        data.replicas[node].position = data.committed;
+        data.replicas[node].stored.log.append(data.committed);
+        data.replicas[node].stored.wrote_alone = alone;
+        data.due.clone_from(&data.replicas[node].stored.log);
         if streams && !(alone && late) {
-            data.replicas[1 - node].position = data.committed;
-            data.replicas[1 - node].has_followed = true;
+            data.replicate(node);
         }
         data.lost |= lacks;
+        // A restored node cannot know of a peer that serves on behind a partition. Each lacks the other's writes.
+        data.has_two_histories |= data.has_old_records && has_second_primary;
+        if data.has_two_histories {
+            data.restored_after = data.committed;
+        }
         data.excused |= lacks && self.witness.is_forked();
-        self.oracle
-            .applied
-            .count_if(Invariant::D1, !data.is_misled() && !risk);
-        if lacks && !data.is_misled() && !risk {
+
+        let applies = !data.may_lose_writes() && !risk;
+        self.oracle.applied.count_if(Invariant::D1, applies);
+        if lacks_recent_write && applies {
             let what = format!(
                 "{} commits a write of group {group}, but lacks earlier committed writes",
                 self.nodes[node].name

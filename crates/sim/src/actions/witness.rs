@@ -167,6 +167,10 @@ impl SimWorld {
                 {
                     self.witness.store = backup;
                     self.witness.misled_at = Some(self.now);
+                    // Nodes that run know the terms which the store has lost.
+                    if self.nodes.iter().any(|node| node.core.is_none()) {
+                        self.note_restore();
+                    }
                 }
                 None
             }

@@ -1,8 +1,8 @@
 //! Parses and prints scripts, one action on each line: `12.300 pause ada for 14.8`.
 
 use super::{
-    LastingFault, ScriptError, SimAction, SimAgentFault, SimFenceFault, SimWitnessFault,
-    StateDamage, TimedAction,
+    LastingFault, RestoredParts, ScriptError, SimAction, SimAgentFault, SimFenceFault,
+    SimWitnessFault, StateDamage, TimedAction,
 };
 use crate::plan::ClusterPlan;
 use std::fmt::Write as _;
@@ -143,6 +143,14 @@ fn format_action(action: &SimAction, plan: &ClusterPlan) -> String {
             format!("by-hand {} {}", name(*node), plan.groups()[*group].key)
         }
         SimAction::SaveState { node } => format!("save-state {}", name(*node)),
+        SimAction::Restore { node, parts } => {
+            let parts = match parts {
+                RestoredParts::Data => "data",
+                RestoredParts::State => "state",
+                RestoredParts::Both => "both",
+            };
+            format!("restore {} {parts}", name(*node))
+        }
         SimAction::SyncFails { node } => format!("sync-fails {}", name(*node)),
         SimAction::PauseAll { ms } => format!("pause-all{}", lasting(Some(*ms))),
         SimAction::Freeze { node, ms, noticed } => {
@@ -408,6 +416,15 @@ fn read_action(
                 noticed: word == "suspend",
             }
         }
+        ["restore", name, parts] => SimAction::Restore {
+            node: node(name)?,
+            parts: match parts {
+                "data" => RestoredParts::Data,
+                "state" => RestoredParts::State,
+                "both" => RestoredParts::Both,
+                _ => return Err(ScriptError::UnknownAction(words.join(" "))),
+            },
+        },
         ["save-state", name] => SimAction::SaveState { node: node(name)? },
         ["lose-state", name] => SimAction::Harm {
             node: node(name)?,

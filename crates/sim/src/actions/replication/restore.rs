@@ -1,0 +1,47 @@
+//! Snapshots of a node's disks, and their restore.
+
+use crate::script::{RestoredParts, StateDamage};
+use crate::world::SimWorld;
+
+impl SimWorld {
+    pub(crate) fn take_snapshot(&mut self, node: usize) {
+        self.trace(|w| format!("{}: a snapshot is taken", w.nodes[node].name));
+        self.nodes[node].backup = self.nodes[node].disk.clone();
+        for group in self.replicated_groups() {
+            let replica = &mut self.data[group].replicas[node];
+            replica.snapshot = replica.stored.clone();
+        }
+    }
+
+    /// Cuts the node's power, and puts parts of its last snapshot back.
+    pub(crate) fn restore(&mut self, node: usize, parts: RestoredParts) {
+        if self.nodes[node].environment.powered {
+            self.power_cut(node, None);
+        }
+        self.trace(|w| format!("{}: is restored: {parts:?}", w.nodes[node].name));
+
+        if parts != RestoredParts::Data {
+            self.damage_files(node, StateDamage::Old);
+        }
+        if parts != RestoredParts::State {
+            for group in self.replicated_groups() {
+                let replica = &mut self.data[group].replicas[node];
+                replica.stored = replica.snapshot.clone();
+            }
+        }
+        self.note_restore();
+    }
+
+    /// Lets a node that cannot ask its peer serve without the writes so far.
+    pub(crate) fn note_restore(&mut self) {
+        for data in &mut self.data {
+            data.restored_after = data.committed;
+            data.has_old_records = true;
+        }
+    }
+
+    /// Returns whether a primary has ever lacked a committed write, even where that is tolerated.
+    pub fn has_served_without_a_write(&self) -> bool {
+        self.data.iter().any(|data| data.lost)
+    }
+}
