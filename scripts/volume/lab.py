@@ -141,15 +141,23 @@ class Lab:
             target = quote(str(Path("/root", path)))
             self._run_in(node, transfer, f"install -DT -m {os.stat(file).st_mode & 0o777:o} file {target}; sync {target}")
 
-    def install(self, programs: str | Path) -> None:
-        """Installs or upgrades Systole in both guests. Like the package, it enables the daemon, and does not start or restart it."""
+    def install(self, programs: str | Path, only: str = "") -> None:
+        """Installs or upgrades Systole in both guests, or one. Like the package, it enables the daemon, and does not start or restart it."""
+        package = self.directory / "package"
+        shutil.rmtree(package, ignore_errors=True)
+        package.mkdir()
+        stage_package(Path(programs), package)
+        execute("tar", "-C", package, "--mode=go=rX", "-cf", package / "usr.tar", "usr")
+        both(lambda node: self._install_package(node) if only in ("", node) else None)
+        execute("install", package / "usr/bin/systole", package / "usr/sbin/systoled", self.directory)
+
+    def _install_package(self, node: str) -> None:
+        script = """upgrade=; [ ! -e /usr/bin/systole ] || upgrade=yes
+            rm -rf /usr/lib/systole/resource.d; tar -C / -b 1000 -xmf usr.tar; sh postinst configure $upgrade; sync -f /usr"""
         with self._transfer() as transfer:
-            stage_package(Path(programs), transfer)
-            execute("tar", "-C", transfer, "--mode=go=rX", "-cf", transfer / "usr.tar", "usr")
-            script = """upgrade=; [ ! -e /usr/bin/systole ] || upgrade=yes
-                rm -rf /usr/lib/systole/resource.d; tar -C / -b 1000 -xmf usr.tar; sh postinst configure $upgrade; sync -f /usr"""
-            both(lambda node: self._run_in(node, transfer, script))
-            execute("install", transfer / "usr/bin/systole", transfer / "usr/sbin/systoled", self.directory)
+            for name in "usr.tar", "postinst":
+                os.link(self.directory / "package" / name, transfer / name)
+            self._run_in(node, transfer, script)
 
     def power_cut(self, node: str) -> None:
         """Kills a guest. Its page cache is lost; writes that reached a spare disk survive, even without a flush."""
@@ -175,10 +183,17 @@ class Lab:
             execute("cp", disk, f"{disk}.snapshot")
         both(self.resume)
 
-    def restore_snapshot(self, node: str) -> None:
-        """Puts those disks back into a guest that is off."""
-        for disk in self._machine(node).disks:
-            os.replace(f"{disk}.snapshot", disk)
+    def restore_snapshot(self, node: str, disks: str = "vda vdb vdc") -> None:
+        """Puts those disks, or some of them, back into a guest that is off."""
+        for disk in disks.split():
+            path = self.directory / f"{self._machine(node).name}.{disk}"
+            os.replace(f"{path}.snapshot", path)
+
+    def reinstall(self, node: str) -> None:
+        """Boots a guest that is off from a new system disk, and installs the Systole that it had."""
+        self._machine(node).create_system_disk()
+        self.power_on(node)
+        self._install_package(node)
 
     def pull(self, node: str) -> None:
         """Unplugs a guest's eth0, which loses its carrier. It stays unplugged after a power cut."""

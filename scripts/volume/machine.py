@@ -18,6 +18,8 @@ from typing import Any, TextIO
 from namespace import HERE, LabError, Namespace, Result, execute, wait_for
 
 PORTS = 8
+SYSTEM_DISK = "vda"
+VOLUME_DISK = "vdb"
 
 
 @functools.cache
@@ -39,8 +41,11 @@ class Machine:
         self.mac = f"52:54:00:00:00:{host}"
         self.disks = [self.directory / f"{name}.{disk}" for disk in ("vda", "vdb", "vdc")]
 
-    def create_disks(self, volume_mb: int) -> None:
+    def create_system_disk(self) -> None:
         execute(qemu("qemu-img"), "create", "-f", "qcow2", "-F", "raw", "-b", "root.img", self.disks[0])
+
+    def create_disks(self, volume_mb: int) -> None:
+        self.create_system_disk()
         for path, size in zip(self.disks[1:], (volume_mb, 64)):
             with path.open("wb") as disk:
                 disk.truncate(size << 20)

@@ -4,8 +4,9 @@ import contextlib
 import json
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from shlex import quote
 from typing import Any
 
@@ -30,8 +31,8 @@ def guide_commands() -> list[tuple[str, str]]:
 
 
 class Pair:
-    def __init__(self, lab: Lab) -> None:
-        self.lab = lab
+    def __init__(self, lab: Lab, programs: Path) -> None:
+        self.lab, self.programs = lab, programs
         self.invitation = ""
 
     def run(self, node: str, shell: str) -> str:
@@ -85,11 +86,15 @@ class Pair:
     def status(self, node: str) -> str:
         return self.lab.run(node, "systole status", check=False).output
 
-    def wait_status(self, node: str, text: str) -> None:
+    def wait_or_show(self, what: str, condition: Callable[[], bool], nodes: Iterable[str]) -> None:
+        """Waits for a condition. After a timeout, the error has the status of these nodes."""
         try:
-            wait_for(f"`{text}` on {node}", lambda: text in " ".join(self.status(node).split()), 300, 2)
+            wait_for(what, condition, 300, 2)
         except LabError as error:
-            raise LabError(f"{error}:\n{self.status(node)}") from None
+            raise LabError("\n".join([f"{error}:", *map(self.status, nodes)])) from None
+
+    def wait_status(self, node: str, text: str) -> None:
+        self.wait_or_show(f"`{text}` on {node}", lambda: text in " ".join(self.status(node).split()), [node])
 
     def wait_fine(self) -> None:
         for node in NODES:

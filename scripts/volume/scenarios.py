@@ -10,6 +10,7 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
+import accidents
 import failures
 import loads
 import neighbours
@@ -38,12 +39,11 @@ def large_disks(pair: Pair) -> None:
 FOLLOWERS: dict[Scenario, list[Scenario]] = {
     boot: [sites.start_host_site, large_disks],
     sites.start_host_site: [failures.host_pair, tasks.refusals, tasks.repeated_setup, tasks.added_to_running_pair, loads.file_soak]
-    + [tasks.failed_first_start, own_resource.drbd_pair],
+    + [tasks.failed_first_start, tasks.upgrade, own_resource.drbd_pair],
     own_resource.drbd_pair: [*own_resource.SCENARIOS],
     failures.host_pair: [failures.power_cut, failures.hung_standby, failures.isolated_primary, failures.accepted_loss]
     + [failures.shutdown, failures.file_system_error, tasks.upkeep, tasks.new_directory]
-    + [restores.crashed_primary, restores.restored_standby, restores.restored_primary, restores.restored_primary_alone]
-    + [restores.failed_disk, restores.enlarged_beside_snapshot]
+    + [restores.crashed_primary, restores.failed_disk, restores.enlarged_beside_snapshot, *accidents.SCENARIOS]
     + [neighbours.foreign_configuration, neighbours.unfit_machine, neighbours.frozen_move, neighbours.full_volume]
     + [tasks.later_changes, tasks.small_replacement, tasks.leave],
     large_disks: [sites.start_project, loads.large_write, loads.mysql_on_volume, loads.mariadb_on_volume, loads.mariadb_with_driver],
@@ -57,7 +57,7 @@ BY_NAME = {scenario.__name__: scenario for scenario in PARENTS}
 class Runner:
     def __init__(self, lab: Lab, programs: Path, saves: bool) -> None:
         self.lab, self.programs, self.saves = lab, programs, saves
-        self.pair = Pair(lab)
+        self.pair = Pair(lab, programs)
 
     def enter(self, state: Scenario) -> None:
         if not (self.lab.directory / "saved" / state.__name__).exists():

@@ -1,5 +1,8 @@
 """Scenarios for the refusals and the everyday tasks of docs/volume.md."""
 
+import os
+from pathlib import Path
+
 import sites
 from lab import NODES, both, wait_for
 from pair import ADDRESS, SETUP, WITNESS, Pair, log
@@ -188,4 +191,28 @@ def failed_first_start(pair: Pair) -> None:
         pair.run("alpha", "umount /sbin/e2fsck; systole group restart volume")
         pair.wait_fine()
         pair.switch_over()
+    log(clients.verify("beta"))
+
+
+def upgrade(pair: Pair) -> None:
+    """A pair of the newest release is upgraded node by node under writes, without a new copy. SYSTOLE_RELEASED names its systole."""
+    pair.lab.install(Path(os.environ["SYSTOLE_RELEASED"]).parent)
+    pair.create(sites.HOST_ARGUMENTS)
+    both(lambda node: pair.run(node, "dmesg --clear"))
+    released = pair.run("alpha", "systole --version")
+
+    with sites.host_clients(pair) as clients:
+        for node in "beta", "alpha":
+            clients.wait_served("alpha")
+            pair.lab.install(pair.programs, only=node)
+            assert pair.run(node, "systole --version") != released
+            pair.run(node, "systole restart")
+            pair.wait_fine()
+            for target in "beta", "alpha":
+                pair.switch_over()
+                clients.wait_served(target)
+        both(lambda node: pair.run(node, "! dmesg | grep 'full sync'"))
+
+        pair.lab.power_cut("alpha")
+        clients.wait_served("beta")
     log(clients.verify("beta"))

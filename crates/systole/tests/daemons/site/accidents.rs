@@ -5,6 +5,7 @@
 
 mod shop;
 mod table;
+mod upgrade;
 
 use super::fixture::wait;
 use shop::{Order, Part, Shop, Store};
@@ -36,6 +37,8 @@ enum Peer {
     CutOff,
     /// It is off until both nodes boot together, so that they compare their data.
     OffUntilReboot,
+    /// It has lost power at the same moment, so the write grant names neither node.
+    OffAtOnce,
 }
 
 struct Case {
@@ -75,6 +78,7 @@ fn play(store: Store, accident: Accident, role: Role, peer: Peer) {
     assert_eq!(case.shop.site.active(), 0);
 
     let destroyed = match role {
+        _ if peer == Peer::OffAtOnce => case.stop_both(),
         Role::Primary => case.stop_primary(),
         Role::Standby => case.stop_standby(),
     };
@@ -107,6 +111,19 @@ impl Case {
         None
     }
 
+    fn stop_both(&mut self) -> Option<Range<Order>> {
+        let unreplicated = self.shop.wait_until_replicated();
+        self.shop.wait_until_confirmation_is_recorded();
+        for server in &self.shop.site.servers {
+            server.freeze(true);
+        }
+        self.power_cut_victim();
+        self.remove_peer();
+
+        let has_only_copy = self.victim == 0 && self.shop.store == Store::Mirror;
+        has_only_copy.then(|| unreplicated..Order::now())
+    }
+
     /// Before a power cut, saves the data that will survive a reinstallation.
     fn power_cut_victim(&mut self) {
         if self.accident == Accident::Reinstalled {
@@ -118,7 +135,9 @@ impl Case {
     fn remove_peer(&mut self) {
         match self.peer {
             Peer::Up => {}
-            Peer::Off | Peer::OffUntilReboot => self.shop.site.power_cut(self.other),
+            Peer::Off | Peer::OffUntilReboot | Peer::OffAtOnce => {
+                self.shop.site.power_cut(self.other)
+            }
             Peer::CutOff => self.connect_peer(false),
         }
     }
@@ -162,7 +181,7 @@ impl Case {
     fn reunite(&mut self) {
         match self.peer {
             Peer::Up => {}
-            Peer::Off => self.shop.site.boot(self.other, |_| {}),
+            Peer::Off | Peer::OffAtOnce => self.shop.site.boot(self.other, |_| {}),
             Peer::CutOff => self.connect_peer(true),
             Peer::OffUntilReboot => {
                 self.shop.site.power_cut(self.victim);

@@ -9,9 +9,11 @@ use std::path::Path;
 use std::process::Command;
 
 const PROGRAMS: &str = "/usr/bin/systole /usr/sbin/systoled /usr/lib/systole/systole-replica";
+/// A file of the database and one of the mirror, which only a new copy replaces.
+const UNCHANGING_FILES: &str = "/var/lib/mysql/ibdata1 /var/www/visits.php";
 
 /// Installs the released programs, and diverts those of the current package.
-fn install_release(server: &Server, systole: &Path) {
+pub fn install_release(server: &Server, systole: &Path) {
     server.sh(&format!(
         "for program in {PROGRAMS}; do dpkg-divert --local --no-rename $program; done
         mkdir -p /usr/lib/systole; ln -s ../bin/systole /usr/sbin/systoled"
@@ -30,7 +32,8 @@ fn install_release(server: &Server, systole: &Path) {
     }
 }
 
-fn upgrade(server: &Server) {
+/// Replaces the released programs by the current ones, and restarts the daemon.
+pub fn upgrade(server: &Server) {
     assert!(
         !server
             .sh("systole --version")
@@ -87,6 +90,9 @@ fn upgrade_site(commit: &str) {
     site.wait_until_fine();
     let visitors = site.start_visitors();
     let [alpha, beta] = &site.servers;
+    let files =
+        || [alpha, beta].map(|server| server.sh(&format!("stat -c '%i %w' {UNCHANGING_FILES}")));
+    let files_before = files();
 
     upgrade(beta);
     wait("a report without a position that would be outdated", || {
@@ -107,4 +113,5 @@ fn upgrade_site(commit: &str) {
     wait_for_posts(&visitors);
     site.wait_until_fine();
     assert_eq!(Audit::default().check(&site, &visitors, None), []);
+    assert_eq!(files(), files_before, "the data were copied again");
 }

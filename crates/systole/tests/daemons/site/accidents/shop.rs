@@ -82,6 +82,11 @@ impl Store {
 impl Shop {
     /// Sets up a pair that is in sync, with alpha as the primary.
     pub fn open(store: Store) -> Shop {
+        Shop::open_with(store, |_| {})
+    }
+
+    /// Like [`Shop::open`], but `prepare` changes each node before Systole is installed.
+    pub fn open_with(store: Store, prepare: impl Fn(&Server)) -> Shop {
         require_program(match store {
             Store::MariaDb => "mariadbd",
             Store::PostgreSql => "pg_createcluster",
@@ -102,6 +107,7 @@ impl Shop {
         shop.witness.sh(&store.script("configure"));
         shop.witness.sh("systemctl start systoled");
 
+        shop.site.servers.iter().for_each(prepare);
         (0..2).for_each(|node| shop.install(node));
         shop.site.servers[0].sh(&store.script("create"));
         for server in &shop.site.servers {
@@ -199,6 +205,19 @@ impl Shop {
             wait("a pass of the mirror", || self.site.mirrored_until() > now);
         }
         Order(newest + 1)
+    }
+
+    /// Waits until PostgreSQL's primary has recorded that its replica has the orders confirmed so far.
+    pub fn wait_until_confirmation_is_recorded(&self) {
+        if self.store != Store::PostgreSql {
+            return;
+        }
+        let primary = &self.site.servers[0];
+        let position = primary.sh(&self.store.script("position"));
+        let is_recorded = self.store.script(&format!("is-recorded {position}"));
+        wait("the record of the replica's position", || {
+            primary.sh(&is_recorded).trim() == "t"
+        });
     }
 
     pub fn served(&self, node: usize) -> BTreeSet<Order> {

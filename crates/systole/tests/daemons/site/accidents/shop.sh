@@ -1,6 +1,6 @@
 #!/bin/bash
 # A shop that takes orders, on a test machine.
-# Usage: shop.sh mariadb|postgresql|mirror install|create|configure|write|list
+# Usage: shop.sh mariadb|postgresql|mirror install|create|configure|write|list|position|is-recorded POSITION
 set -eu
 [ -d /run/disk/upper ] || { echo "$0 runs only on a test machine" >&2; exit 1; }
 store=$1
@@ -90,4 +90,6 @@ create) create_table ;;
 configure) configure ;;
 write) write_orders ;;
 list) list_orders ;;
+position) postgres 'SELECT pg_current_wal_lsn()' ;;
+is-recorded) postgres "SELECT '$(cat /var/lib/postgresql/*/main.confirmed || echo 0/0)'::pg_lsn >= '$3'" ;;
 esac

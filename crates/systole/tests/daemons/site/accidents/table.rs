@@ -1,7 +1,7 @@
-//! The cases: a merge runs one for each accident, and `make test-accidents` all.
+//! The cases: a merge runs at least one for each accident, and `make test-accidents` all.
 
 use super::Accident::{BothRestored, DataRestored, Reinstalled, StateLost, StateRestored};
-use super::Peer::{CutOff, Off, OffUntilReboot, Up};
+use super::Peer::{CutOff, Off, OffAtOnce, OffUntilReboot, Up};
 use super::Role::{Primary, Standby};
 use super::Store::{MariaDb, Mirror, PostgreSql};
 use super::play;
@@ -29,6 +29,11 @@ fn primary_that_has_lost_its_state_serves_its_newer_data() {
 #[test]
 fn reinstalled_primary_adopts_its_database() {
     play(MariaDb, Reinstalled, Primary, Off);
+}
+
+#[test]
+fn promotion_of_a_restored_standby_discards_no_confirmed_commit() {
+    play(PostgreSql, BothRestored, Standby, OffAtOnce);
 }
 
 macro_rules! case {
@@ -84,6 +89,20 @@ macro_rules! table {
                 BothRestored,
                 Primary,
                 OffUntilReboot
+            );
+            case!(
+                primary_is_restored_after_a_power_cut_of_both,
+                $store,
+                BothRestored,
+                Primary,
+                OffAtOnce
+            );
+            case!(
+                standby_is_restored_after_a_power_cut_of_both,
+                $store,
+                BothRestored,
+                Standby,
+                OffAtOnce
             );
         }
     };
