@@ -1,9 +1,9 @@
-//! Why a hands process ended. Its successor logs that, because the heart process writes no log.
+//! Why the hands process ended. Its successor logs that, because the heart process writes no log.
 
 use std::fmt;
 use std::process::ExitStatus;
 
-/// The reason why a hands process ended while the daemon kept running.
+/// The reason why the hands process ended while the daemon kept running.
 #[derive(Debug)]
 pub enum EndCause {
     /// It exited, crashed or was killed by another program.

@@ -201,7 +201,7 @@ fn run_move(pair: &TestPair, line: &str) -> String {
         return output;
     }
 
-    // If a hands process has ended, only its successor logs why.
+    // If the hands process has ended, only its successor logs why.
     for node in [&pair.alpha, &pair.beta] {
         pair.wait(&format!("a status after `{line}` said: {error}"), |_| {
             Ok(run_tool(node, "cl_status hbstatus").0 == Some(0))
