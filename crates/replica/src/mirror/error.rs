@@ -50,6 +50,10 @@ pub enum MirrorError {
     )]
     DiskFailed(PathBuf),
     #[error(
+        "{0} is read-only on the active node, as after a disk error, so uploads fail. Run `systole standby` there, and check its disk."
+    )]
+    ReadOnly(PathBuf),
+    #[error(
         "{0} is empty or gone, with its marker .systole-mirror. Restore the files from the other node. If you \
          emptied it on purpose, create any file in it."
     )]

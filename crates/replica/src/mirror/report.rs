@@ -175,13 +175,23 @@ fn print(follower: &Follower, verdict: &MirrorVerdict) {
             .problems
             .push(Problem::new(DriverSeverity::Blocker, defect)),
     }
+    if let Err(error) = role::require_writable_source(mirror) {
+        report.add_risk(error);
+    }
     report.problems.extend_from_slice(&verdict.blockers);
     add_observed(&mut report, &follower.observed());
     report.add_aside(BackupKind::Aside.of(mirror));
     add_standby_files(&mut report, mirror);
 
     report.print();
-    protocol::print(if verdict.is_complete && defect.is_none() {
+    // A source with a failed disk stores nothing that the standby could miss. If the daemon took the
+    // standby for stale, the group could not move there.
+    let is_fit = match defect {
+        None => true,
+        Some(MirrorError::DiskFailed(_)) => standing.is_source,
+        Some(_) => false,
+    };
+    protocol::print(if verdict.is_complete && is_fit {
         DriverSyncState::InSync
     } else {
         DriverSyncState::Disconnected

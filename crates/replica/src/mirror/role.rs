@@ -8,6 +8,7 @@ use super::tree::{inodes, marker};
 use crate::error::{IoContext, SystemError};
 use crate::switchover::HandOver;
 use crate::{protocol, wait};
+use rustix::fs::StatVfsMountFlags;
 use std::time::Duration;
 
 /// How long a stop that cannot be undone, as in a shutdown, waits for the final pass.
@@ -120,6 +121,18 @@ pub fn require_no_backlog(mirror: &Mirror) -> Result<()> {
     missed.map_or(Ok(()), |share| {
         Err(MirrorError::MissedBacklog(share.path.clone()))
     })
+}
+
+/// Fails if a source can store nothing. It keeps the group, because it still serves its files.
+pub fn require_writable_source(mirror: &Mirror) -> Result<()> {
+    for share in mirror.shares.iter().filter(|it| it.has(Fact::Source)) {
+        // `require_promotable` reports a directory that cannot be examined.
+        let found = rustix::fs::statvfs(&share.path);
+        if found.is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY)) {
+            return Err(MirrorError::ReadOnly(share.path.clone()));
+        }
+    }
+    Ok(())
 }
 
 /// Whether `stop` is waiting for a pass.

@@ -46,6 +46,18 @@ fn a_source_whose_disk_has_failed_gives_way_without_a_final_pass() {
 }
 
 #[test]
+fn a_read_only_source_is_reported_and_can_hand_over() {
+    let (_permit, alpha, beta) = running("mkdir /tmp/disk; mount --bind /tmp/disk /var/www");
+    alpha.change("echo 1 >/var/www/upload");
+    alpha.sh("mount -o remount,bind,ro /var/www");
+    alpha.says("risk: /var/www is read-only on the active node");
+
+    alpha.sh("m status");
+    assert!(!alpha.sh("m stop").contains("no final pass"));
+    assert_eq!(beta.sh("m start; cat /var/www/upload"), "1");
+}
+
+#[test]
 fn a_full_disk_keeps_the_old_files() {
     let (_permit, alpha, beta) = running(
         "for d in www backups; do mount -t tmpfs -o size=4m disk /var/$d; done; echo old | tee /var/www/{f,g}",

@@ -3,6 +3,7 @@
 //! No order may be missing that was confirmed after the accident. An earlier one that a node still
 //! had must be served, or be in data that the status has reported as set aside before it was fine.
 
+mod failed_disk;
 mod shop;
 mod table;
 mod upgrade;

@@ -27,7 +27,7 @@ install_store() {
         ;;
     mirror)
         unit=ssh
-        mkdir /srv/orders
+        mkdir -p /srv/orders
         ;;
     esac
     printf '[Service]\nExecStart=/bin/bash %s %s write\n' "$0" "$store" >/etc/systemd/system/shop.service
