@@ -15,7 +15,7 @@ const UNCHANGING_FILES: &str = "/var/lib/mysql/ibdata1 /var/www/visits.php";
 /// Installs the released programs, and diverts those of the current package.
 pub fn install_release(server: &Server, systole: &Path) {
     server.sh(&format!(
-        "for program in {PROGRAMS}; do dpkg-divert --local --no-rename $program; done
+        "for program in {PROGRAMS}; do dpkg-divert --local --rename $program; done
         mkdir -p /usr/lib/systole; ln -s ../bin/systole /usr/sbin/systoled"
     ));
 

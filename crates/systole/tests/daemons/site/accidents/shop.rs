@@ -85,7 +85,7 @@ impl Shop {
         Shop::open_with(store, |_| {})
     }
 
-    /// Like [`Shop::open`], but `prepare` changes each node before Systole is installed.
+    /// Like [`Shop::open`], but `prepare` changes each node that has only Systole's package.
     pub fn open_with(store: Store, prepare: impl Fn(&Server)) -> Shop {
         require_program(match store {
             Store::MariaDb => "mariadbd",
@@ -100,6 +100,12 @@ impl Shop {
         std::fs::write(shop.nas("shop.sh"), include_str!("shop.sh")).unwrap();
         std::fs::write(shop.nas("confirmed"), "").unwrap();
 
+        for server in &shop.site.servers {
+            server.sh(UNPACK);
+            prepare(server);
+            shop.install(server);
+        }
+
         shop.witness
             .power_on(&shop.site.network, shop.site.shared.path());
         shop.witness.sh(include_str!("../debian.sh"));
@@ -107,8 +113,6 @@ impl Shop {
         shop.witness.sh(&store.script("configure"));
         shop.witness.sh("systemctl start systoled");
 
-        shop.site.servers.iter().for_each(prepare);
-        (0..2).for_each(|node| shop.install(node));
         shop.site.servers[0].sh(&store.script("create"));
         for server in &shop.site.servers {
             server.sh("systole replica setup");
@@ -128,10 +132,8 @@ impl Shop {
         self.site.shared.path().join("nas").join(name)
     }
 
-    /// Installs the store, and Systole with the pair's configuration.
-    fn install(&self, node: usize) {
-        let server = &self.site.servers[node];
-        server.sh(UNPACK);
+    /// Installs the store, and the pair's configuration.
+    fn install(&self, server: &Server) {
         server.sh(&self.store.script("install"));
         server.sh(&self.store.script("configure"));
     }
@@ -142,7 +144,8 @@ impl Shop {
         *server = Server::new(node);
         server.power_on(&self.site.network, self.site.shared.path());
         server.sh(include_str!("../debian.sh"));
-        self.install(node);
+        server.sh(UNPACK);
+        self.install(&self.site.servers[node]);
 
         let restore = self.store.restore(Part::Data);
         self.site.servers[node].sh(&match self.store {
