@@ -53,6 +53,8 @@ pub enum MutantCheck {
     Data(u64),
     /// The simulator's invariants, on this many partly broken clusters.
     Ready(u64),
+    /// The simulator's invariants, on this many restores and other accidents.
+    Accidents(u64),
     /// The simulator's invariants, on this many series of configuration changes.
     Changes(u64),
     /// The observer's rules, on this many episodes.
@@ -66,6 +68,7 @@ impl MutantCheck {
             ("scenario", key) => Some(MutantCheck::Scenarios(key.to_owned())),
             ("data", count) => count.parse().ok().map(MutantCheck::Data),
             ("ready", count) => count.parse().ok().map(MutantCheck::Ready),
+            ("accidents", count) => count.parse().ok().map(MutantCheck::Accidents),
             ("changes", count) => count.parse().ok().map(MutantCheck::Changes),
             ("observer", count) => count.parse().ok().map(MutantCheck::Observer),
             ("seed", number) => number

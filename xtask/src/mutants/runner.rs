@@ -105,6 +105,13 @@ impl MutantRunner {
                 &self.simulator,
                 format!("hunt --ready --seeds {count} --jobs {}", self.budget.jobs),
             ),
+            MutantCheck::Accidents(count) => (
+                &self.simulator,
+                format!(
+                    "hunt --accidents --seeds {count} --jobs {}",
+                    self.budget.jobs
+                ),
+            ),
             MutantCheck::Changes(count) => (
                 &self.simulator,
                 format!("hunt --changes --seeds {count} --jobs {}", self.budget.jobs),
