@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use systole_io::executable;
 
 /// From this lag in milliseconds on, the standby is not complete.
-const MAX_LAG: u64 = 60_000;
+pub const MAX_LAG: u64 = 60_000;
 /// A standby that is still copying at this lag may not finish within the time that `stop` waits.
 const BACKLOG_LAG: u64 = 20_000;
 /// A failure that may be transient is reported when it happens this often in a row.

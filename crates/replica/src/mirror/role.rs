@@ -3,6 +3,7 @@
 use super::error::{MirrorError, Result};
 use super::position::Provenance;
 use super::pull::apply::{discard_incoming, finish_swaps};
+use super::report::MAX_LAG;
 use super::state::{Fact, Mirror, Share, now, since};
 use super::tree::{inodes, marker};
 use crate::error::{IoContext, SystemError};
@@ -52,10 +53,18 @@ pub fn require_files(mirror: &Mirror) -> Result<()> {
 /// copied.
 fn prevents_only_copying(share: &Share, error: &MirrorError) -> bool {
     match error {
+        // Unless the standby can take over, stopping would only end what the site still serves.
+        MirrorError::DiskFailed(_) => !has_current_standby(share),
         MirrorError::Emptied(_) | MirrorError::Linked(..) | MirrorError::NotSetUp(_) => true,
         MirrorError::System(SystemError::Io(error)) => !share.path.starts_with(&error.path),
         _ => false,
     }
+}
+
+fn has_current_standby(share: &Share) -> bool {
+    share
+        .get(Fact::Acknowledged)
+        .is_some_and(|time| since(time) < MAX_LAG)
 }
 
 /// Makes this node the source, without using the network.

@@ -2,6 +2,10 @@
 
 use crate::machines::{running, running_with_disk};
 
+/// EXT4_IOC_SHUTDOWN makes every access fail with EIO.
+const FAIL_DISK: &str =
+    "perl -e 'ioctl(STDIN, 0x8004587d, $flags = pack(\"I\", 2)) or die $!' </var/www";
+
 #[test]
 fn a_vanished_mount_or_an_emptied_directory_deletes_nothing() {
     let (_permit, alpha, beta) =
@@ -36,13 +40,23 @@ fn a_source_whose_disk_has_failed_gives_way_without_a_final_pass() {
     let (_permit, alpha, beta) = running_with_disk("alpha");
     alpha.change("echo 1 >/var/www/upload");
     beta.matches(&alpha);
-    // EXT4_IOC_SHUTDOWN makes every access fail with EIO.
-    alpha.sh("perl -e 'ioctl(STDIN, 0x8004587d, $flags = pack(\"I\", 2)) or die $!' </var/www");
+    alpha.sh(FAIL_DISK);
 
     alpha.fails("m status", "the disk of /var/www has failed");
     assert!(alpha.sh("m stop").contains("no final pass"));
     alpha.fails("m start", "the disk of /var/www has failed");
     assert_eq!(beta.sh("m start; cat /var/www/upload"), "1");
+}
+
+#[test]
+fn a_source_whose_disk_has_failed_keeps_the_group_without_a_standby() {
+    let (_permit, alpha, beta) = running_with_disk("alpha");
+    beta.kill();
+    alpha.sh("m stop; m start");
+    alpha.sh(FAIL_DISK);
+
+    alpha.says("risk: the disk of /var/www has failed");
+    alpha.sh("m status; m stop; m start; m status");
 }
 
 #[test]
