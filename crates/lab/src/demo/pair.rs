@@ -64,12 +64,13 @@ impl LabPair {
         })
     }
 
-    /// Returns how long the client got no response while the service moved to node `who` after the
-    /// time `from`.
-    pub(super) fn move_outage(&self, from: Instant, who: &str) -> Result<Duration> {
-        self.prober
-            .query(|timeline| timeline.moved(from, who))
-            .with_context(|| format!("{who} never answered"))
+    /// Returns the time without responses in which the service moved to node `who` after `from`.
+    pub(super) fn gap_of_move(&self, from: Instant, who: &str) -> Result<Range<Instant>> {
+        let (end, length) = self
+            .prober
+            .query(|timeline| timeline.first(from, who).zip(timeline.moved(from, who)))
+            .with_context(|| format!("{who} never answered"))?;
+        Ok(end.checked_sub(length).unwrap_or(from)..end)
     }
 
     /// Returns the longest outage since `from`. `apache` are the times in which Apache was stopping

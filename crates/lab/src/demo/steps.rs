@@ -138,15 +138,15 @@ pub fn cable(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     )?;
 
     let plugged = pair.alpha.node.plug()?;
-    let back = pair.wait_for_response(report, pair.alpha.name(), plugged)?;
-    let gap = pair.move_outage(plugged, pair.alpha.name())?;
+    pair.wait_for_response(report, pair.alpha.name(), plugged)?;
+    let gap = pair.gap_of_move(plugged, pair.alpha.name())?;
     pair.wait_until_home_serves(report)?;
     let split_brain = pair.split_brain_since(plugged)?;
     // Measure the reconnection only up to the standby's last response; the gap after it is the
     // failback.
     let plug = pair
         .prober
-        .query(|timeline| timeline.longest_gap(plugged, back.checked_sub(gap).unwrap_or(plugged)));
+        .query(|timeline| timeline.longest_gap(plugged, gap.start));
     // The failback removes the address once, and adds it once.
     let address_changes = pair.holders.changes(plugged)?.len();
     report.measured(
@@ -159,10 +159,7 @@ pub fn cable(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         },
     );
 
-    let outage = Outage::of(
-        &(back.checked_sub(gap).unwrap_or(plugged)..back),
-        pair.apache_spans()?,
-    );
+    let outage = Outage::of(&gap, pair.apache_spans()?);
     let detection = pair.alpha.last_detection()?;
     report.measured(
         "failback to the home node (auto_failback on)",
@@ -346,7 +343,8 @@ pub(super) fn report_failover(
     Ok(())
 }
 
-/// Waits until the home node serves again, and reports the outage.
+/// Waits until the home node serves again, and reports the outage of that move. On a busy host, a slow
+/// response long before it can be the longer gap.
 pub(super) fn report_failback(
     pair: &LabPair,
     report: &mut DemoReport,
@@ -354,13 +352,22 @@ pub(super) fn report_failback(
     what: &str,
 ) -> Result<()> {
     wait_for_move(pair, report, from, pair.alpha.name())?;
-    let outage = pair.outage_since(from, pair.apache_spans()?);
+    let gap = pair.gap_of_move(from, pair.alpha.name())?;
+    let outage = Outage::of(&gap, pair.apache_spans()?);
     let split_brain = pair.split_brain_since(from)?;
     let detection = pair.alpha.last_detection()?;
     report.measured(
         what,
         Measurement::of_move(outage, split_brain, Detection::Handover, detection),
     );
+
+    let longest = pair.outage_since(from, Vec::new()).length;
+    if longest > outage.length.max(USUAL_GAP) {
+        let length = seconds(longest);
+        report.print(&format!(
+            "        Apart from the move, the client once waited for {length}."
+        ));
+    }
     Ok(())
 }
 

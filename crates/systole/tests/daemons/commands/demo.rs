@@ -62,6 +62,12 @@ fn table(out: &str) -> Vec<[&str; 8]> {
     cells.map(|cells| cells.try_into().unwrap()).collect()
 }
 
+/// Returns what one step has printed, which ends with the daemons' logs if it has failed.
+fn output_of_step<'a>(out: &'a str, step: &str) -> &'a str {
+    let (_, rest) = out.split_once(&format!("\nStep {step}: ")).unwrap();
+    rest.split_once("\nStep ").map_or(rest, |(own, _)| own)
+}
+
 #[test]
 fn every_step_of_the_tutorial_works() {
     let _turn = systole_lab::TestPermit::take();
@@ -77,7 +83,8 @@ fn every_step_of_the_tutorial_works() {
         .collect();
     steps.dedup();
     assert_eq!(steps, Vec::from_iter(1..=14), "{out}");
-    for &[_, what, _, _, apache, split_brain, _, verdict] in &rows {
+    for &[step, what, _, _, apache, split_brain, _, verdict] in &rows {
+        let out = output_of_step(&out, step);
         assert_eq!(verdict, "PASS", "{what}\n{out}");
         assert!(matches!(split_brain, "0 s" | "-"), "{what}\n{out}");
         // A daemon that was only frozen may get the group back with its Apache still running.
