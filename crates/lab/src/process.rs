@@ -9,7 +9,10 @@ use std::io::{Read, Seek};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// A process on a frozen disk is never suspended, but cannot run either.
+const SUSPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The exit status and output of a program.
 #[derive(Debug, Clone)]
@@ -71,12 +74,33 @@ pub(crate) fn finish(
 /// Sends a signal to these host PIDs, and returns whether any received it. One is enough, because a
 /// child may have exited with its parent.
 pub fn signal(pids: &[u32], signal: Signal) -> bool {
-    let pids = pids
+    let receivers = pids
         .iter()
-        .filter_map(|pid| Pid::from_raw(i32::try_from(*pid).ok()?));
-    pids.filter(|pid| kill_process(*pid, signal).is_ok())
-        .count()
-        > 0
+        .filter_map(|pid| Pid::from_raw(i32::try_from(*pid).ok()?))
+        .filter(|pid| kill_process(*pid, signal).is_ok())
+        .count();
+    if signal == Signal::STOP {
+        wait_until_suspended(pids);
+    }
+    receivers > 0
+}
+
+/// SIGSTOP takes effect only when the main thread leaves the kernel. While that waits for a lock or
+/// a disk, the other threads run on.
+fn wait_until_suspended(pids: &[u32]) {
+    let deadline = Instant::now() + SUSPEND_TIMEOUT;
+    while pids.iter().any(|pid| is_running(*pid)) && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+/// Returns whether the process exists, and is neither suspended nor a zombie.
+fn is_running(pid: u32) -> bool {
+    let Ok(stat) = std::fs::read_to_string(format!("/proc/{pid}/stat")) else {
+        return false;
+    };
+    stat.rsplit_once(") ")
+        .is_some_and(|(_, fields)| !fields.starts_with(['T', 't', 'Z', 'X']))
 }
 
 /// Returns the last `count` lines of `text`.
@@ -196,6 +220,9 @@ impl LabProcess {
     /// The process has already exited.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         pidfd_send_signal(&self.inner, signal).context("the process has already exited")?;
+        if signal == Signal::STOP {
+            wait_until_suspended(&[self.inner_pid]);
+        }
         if signal == Signal::CONT {
             // nsenter stops itself when its child stops, so it must be resumed too.
             if let Ok(outer) = pidfd(self.outer.id()) {

@@ -14,6 +14,16 @@ use systole_sys::wait::{PollFd, PollFlags, poll};
 
 /// Each service may take a minute or more to stop, and they stop one after the other.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
+/// How often the wait looks for a suspension. A SIGSTOP shows only when the process leaves the
+/// kernel, which can be long after it was sent.
+const SUSPENSION_CHECK: Duration = Duration::from_secs(1);
+
+/// The outcome of a request to stop the daemon.
+enum Ending {
+    Exited,
+    Suspended,
+    TimedOut,
+}
 
 /// Runs `heartbeat -k`.
 pub fn run(paths: &Paths) -> ExitCode {
@@ -24,47 +34,45 @@ pub fn run(paths: &Paths) -> ExitCode {
     if let Some(manager) = ServiceManager::of(pid) {
         return start::delegate_to(manager, "stop");
     }
-    if running::is_stopped(pid) {
-        eprintln!(
+    match end(paths, pid) {
+        Ok(Ending::Exited) => return ExitCode::SUCCESS,
+        Ok(Ending::Suspended) => eprintln!(
             "heartbeat: process {pid} is suspended (SIGSTOP) and cannot be stopped. Run `kill -CONT {pid}` and \
              try again. If the peer has taken over, this node releases its groups when it resumes"
-        );
-        return ExitCode::from(1);
-    }
-    match end(paths, pid) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => {
+        ),
+        Ok(Ending::TimedOut) => {
             let seconds = STOP_TIMEOUT.as_secs();
             eprintln!(
                 "heartbeat: process {pid} is still running {seconds} s after SIGTERM; check its log"
             );
-            ExitCode::from(1)
         }
-        Err(error) => {
-            eprintln!("heartbeat: process {pid} cannot be stopped: {error}");
-            ExitCode::from(1)
-        }
+        Err(error) => eprintln!("heartbeat: process {pid} cannot be stopped: {error}"),
     }
+    ExitCode::from(1)
 }
 
-/// Sends SIGTERM and returns true if the process exits in time. A pidfd also reports the exit of an
-/// unreaped process.
-fn end(paths: &Paths, pid: u32) -> std::io::Result<bool> {
+/// Sends SIGTERM and waits for the process to exit. A pidfd also reports the exit of an unreaped
+/// process.
+fn end(paths: &Paths, pid: u32) -> std::io::Result<Ending> {
+    if running::is_stopped(pid) {
+        return Ok(Ending::Suspended);
+    }
     let process: OwnedFd = pidfd(pid)?;
     // The pid may have been reused before the pidfd was opened.
     if running::pid(&paths.run_dir) != Some(pid) {
-        return Ok(true);
+        return Ok(Ending::Exited);
     }
     pidfd_send_signal(&process, Signal::TERM)?;
+
     let until = Instant::now() + STOP_TIMEOUT;
-    loop {
-        let left = until.saturating_duration_since(Instant::now());
-        let ended = poll(
-            &mut [PollFd::from_borrowed_fd(process.as_fd(), PollFlags::IN)],
-            Some(left),
-        )? > 0;
-        if ended || left.is_zero() {
-            return Ok(ended);
+    while Instant::now() < until {
+        let exit = PollFd::from_borrowed_fd(process.as_fd(), PollFlags::IN);
+        if poll(&mut [exit], Some(SUSPENSION_CHECK))? > 0 {
+            return Ok(Ending::Exited);
+        }
+        if running::is_stopped(pid) {
+            return Ok(Ending::Suspended);
         }
     }
+    Ok(Ending::TimedOut)
 }
