@@ -1,5 +1,7 @@
 //! Decides what may be overwritten on the disk of a replicated volume.
 
+pub mod disks;
+
 use crate::history::Relation;
 use crate::rejoin::SafeToDiscard;
 

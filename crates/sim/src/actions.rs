@@ -412,6 +412,7 @@ fn agent_fault_counter(resource: &mut SimResource, agent_fault: SimAgentFault) -
         SimAgentFault::Dies => &mut faults.dies,
         SimAgentFault::ServiceDies => &mut faults.service_dies,
         SimAgentFault::ServiceHangs => &mut faults.service_hangs,
+        SimAgentFault::DiskDetaches => &mut faults.disk_detaches,
         SimAgentFault::PortRefuses => &mut faults.port_refuses,
         SimAgentFault::Unreachable => &mut faults.unreachable,
         SimAgentFault::Stray => &mut faults.stray,

@@ -2,13 +2,14 @@
 //!
 //! Each node's packet filter admits a connection only after that node's own comparison.
 
-use super::drbd::status::{DeviceStatus, DiskState};
+use super::drbd::status::DeviceStatus;
 use super::error::Result;
 use super::history_service::{self, PeerAnswer};
 use super::state::Volume;
 use super::tunnel::{self, Admission};
 use super::{drbd, history, outdated};
 use systole_replication::history::Relation;
+use systole_replication::volume::disks::DiskState;
 
 /// The result of one attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,11 +13,12 @@ use crate::error::IoContext;
 use crate::files;
 use crate::protocol::{Verb, VerbEnvironment};
 use configuration::resource;
-use status::{DeviceStatus, DiskState};
+use status::DeviceStatus;
 use std::path::PathBuf;
 use std::time::Duration;
 use systole_replication::rejoin::SafeToDiscard;
 use systole_replication::script::variable;
+use systole_replication::volume::disks::DiskState;
 
 /// This exceeds the time for which the script tries to connect.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);

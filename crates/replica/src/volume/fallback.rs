@@ -1,13 +1,14 @@
 //! Lets the site go on with its original directories if the volume's first start fails. The services have been
 //! stopped by then, and no other node could run them.
 
-use super::drbd::status::{DeviceStatus, DiskState};
+use super::drbd::status::DeviceStatus;
 use super::error::{Result, VolumeError};
 use super::state::{RunFile, Stage, Volume, VolumeName};
 use super::{drbd, outdated, role};
 use crate::files;
 use crate::protocol::print;
 use serde::{Deserialize, Serialize};
+use systole_replication::volume::disks::DiskState;
 
 /// Marks a volume that counts as started, although it is not mounted.
 #[derive(Debug, Serialize, Deserialize)]

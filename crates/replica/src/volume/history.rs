@@ -1,6 +1,6 @@
 //! Reads and writes the history in the last sector of a volume's manifest.
 
-use super::drbd::status::{DeviceStatus, DiskState};
+use super::drbd::status::DeviceStatus;
 use super::error::Result;
 use super::file_system::FileSystem;
 use super::manifest::{self, HISTORY_BYTES, HISTORY_OFFSET, Manifest};
@@ -12,6 +12,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use systole_replication::history::{History, Reach, Writer};
+use systole_replication::volume::disks::DiskState;
 
 /// Returns this node's name in the history.
 pub fn writer(volume: &Volume) -> Writer {

@@ -1,6 +1,6 @@
 //! Remembers that the local disk lacks committed writes, although DRBD and the write grant may call it current.
 
-use super::drbd::status::{DeviceStatus, DiskState};
+use super::drbd::status::DeviceStatus;
 use super::error::{Result, VolumeError};
 use super::state::{RECORDS, Volume};
 use crate::files;
@@ -21,9 +21,9 @@ pub fn clear(volume: &Volume) -> Result<()> {
     Ok(files::remove(&path(volume))?)
 }
 
-/// Removes the marker once a resync has begun, because DRBD then knows what the disk lacks.
+/// Removes the marker once a resync has begun.
 pub fn clear_if_repaired(volume: &Volume, status: &DeviceStatus) -> Result<()> {
-    if status.is_in_sync() || status.disk == DiskState::Inconsistent {
+    if status.disks().has_resync_begun() {
         clear(volume)?;
     }
     Ok(())

@@ -5,7 +5,6 @@
 
 use super::copy::{self, Pass};
 use super::directory::{self, PinnedDirectory};
-use super::drbd::status::DiskState;
 use super::error::{Result, VolumeError};
 use super::file_system::{Area, FileSystem};
 use super::manifest::Manifest;
@@ -16,6 +15,7 @@ use crate::files;
 use crate::protocol::{VerbEnvironment, print};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use systole_replication::volume::disks::DiskState;
 
 const FSTAB: &str = "/etc/fstab";
 

@@ -3,7 +3,7 @@
 
 use super::comparison::{self, Comparison};
 use super::directory::PinnedDirectory;
-use super::drbd::status::{DeviceStatus, DiskState, Link};
+use super::drbd::status::{DeviceStatus, Link};
 use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
 use super::finding::VolumeFinding;
@@ -22,6 +22,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use systole_replication::history::Relation;
 use systole_replication::volume::VOLUME_FREE_PERCENT_MIN;
+use systole_replication::volume::disks::DiskState;
 
 /// How long `fit` waits for a change of a volume that is in sync, and how often it looks.
 const WAIT: Duration = Duration::from_secs(5);

@@ -4,7 +4,7 @@ use super::baseline::Baseline;
 use super::comparison::{self, Comparison};
 use super::copy::{self, Pass};
 use super::directory::{self, BACKUPS};
-use super::drbd::status::{DeviceStatus, DiskState, Link};
+use super::drbd::status::{DeviceStatus, Link};
 use super::error::{Result, VolumeError};
 use super::file_system::{Area, FileSystem};
 use super::state::Volume;
@@ -15,6 +15,7 @@ use crate::switchover::BacklogWatch;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use systole_replication::history::Relation;
+use systole_replication::volume::disks::DiskState;
 use systole_replication::volume::{RefusedDisk, RejoinPlan, Replacement, may_replace, plan_rejoin};
 
 const POLL: Duration = Duration::from_millis(250);

@@ -1,6 +1,6 @@
 //! Starts and stops a volume.
 
-use super::drbd::status::{DeviceStatus, DiskState};
+use super::drbd::status::DeviceStatus;
 use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
 use super::manifest::Manifest;
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
+use systole_replication::volume::disks::DiskState;
 
 const POLL: Duration = Duration::from_millis(200);
 const DEMOTION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -102,7 +103,7 @@ pub fn is_mounted(name: &VolumeName) -> Result<bool> {
 
 /// Fails a primary without a disk, so that its group moves and the write grant goes to the only current copy.
 pub fn require_own_disk(volume: &Volume, status: &DeviceStatus) -> Result<()> {
-    if !status.writes_only_to_peer() {
+    if !status.disks().writes_only_to_peer() {
         return Ok(());
     }
     outdated::mark(volume)?;

@@ -2,7 +2,7 @@
 
 use super::comparison::{self, Comparison};
 use super::directory::PinnedDirectory;
-use super::drbd::status::{DeviceStatus, DiskState};
+use super::drbd::status::DeviceStatus;
 use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
 use super::manifest::Manifest;
@@ -18,6 +18,7 @@ use crate::wait::Deadline;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use systole_replication::rejoin::SafeToDiscard;
+use systole_replication::volume::disks::DiskState;
 use systole_replication::volume::{DiskPlan, FirstContact, may_format, plan_disk};
 
 const UNSURE: &str = "The group runs nowhere, so the peer may have newer files. The volume will get those of this node.";

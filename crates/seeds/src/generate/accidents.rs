@@ -23,7 +23,7 @@ pub(crate) enum PeerState {
 enum Accident {
     Restored(RestoredParts),
     StateLost,
-    /// The disk has stopped storing writes shortly before the power cut, and works again.
+    /// The disk has detached before the power cut, and works again.
     DiskReturns,
     WitnessRestored,
     WitnessStateLost,
@@ -81,7 +81,7 @@ pub(crate) fn generate_accident(seed: u64) -> AccidentCase {
     story.settle();
     let snapshot_ms = story.live();
     if accident == Accident::DiskReturns {
-        story.fail_disk(victim);
+        story.detach_disk(victim);
     }
     story.take_down(victim, peer);
     story.suffer(accident, victim, snapshot_ms);
@@ -159,24 +159,17 @@ impl Story {
         begin_ms + self.random.below(self.now_ms - begin_ms - 1000)
     }
 
-    /// Keeps the node's data as they are. Its database fails a moment later, and does not start for a while.
-    fn fail_disk(&mut self, node: usize) {
-        self.add(SimAction::SaveState { node });
-        self.now_ms += self.random.below(5000);
-
-        let ms = self.random.below(self.settle_ms);
-        for misdeed in [SimAgentFault::StartFails, SimAgentFault::ServiceDies] {
-            let fault = LastingFault::Agent {
-                misdeed,
-                node,
-                group: 0,
-            };
-            self.add(SimAction::Fault {
-                fault,
-                ms: Some(ms),
-            });
-        }
-        self.now_ms += ms;
+    /// Detaches the node's disk, which returns shortly before or after the power cut that follows.
+    fn detach_disk(&mut self, node: usize) {
+        let fault = LastingFault::Agent {
+            misdeed: SimAgentFault::DiskDetaches,
+            node,
+            group: 0,
+        };
+        let ms = Some(1000 + self.random.below(self.settle_ms));
+        self.add(SimAction::Fault { fault, ms });
+        self.now_ms += 1000;
+        self.pause();
     }
 
     fn ordinary_event(&mut self, node: usize) {
@@ -238,10 +231,7 @@ impl Story {
                 let damage = StateDamage::Lost;
                 self.add(SimAction::Harm { node, damage });
             }
-            Accident::DiskReturns => {
-                let parts = RestoredParts::Data;
-                self.add(SimAction::Restore { node, parts });
-            }
+            Accident::DiskReturns => {}
             Accident::WitnessRestored => {
                 let fault = LastingFault::Witness(SimWitnessFault::Restored);
                 let ms = Some(self.now_ms - snapshot_ms - 1);

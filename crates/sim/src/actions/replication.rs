@@ -1,6 +1,7 @@
 //! Simulated replication: a primary that commits writes continuously, a replica, and script actions
 //! such as promote. Each commit checks invariant D1, that no committed write is lost.
 
+mod disk;
 mod log;
 mod restore;
 
@@ -377,7 +378,12 @@ impl SimWorld {
             for node in (0..2).filter(|node| awake[*node]) {
                 self.refuse_forked_replica(node, group, connected);
                 self.run_verbs(node, group, connected);
-                self.commit(node, group, connected);
+                if self.is_detached(node, group) {
+                    self.commit_to_peer(node, group, connected);
+                } else if !self.nodes[node].resources[group].is_outdated {
+                    self.commit(node, group, connected);
+                }
+                self.monitor_volume(node, group, connected);
             }
             if connected
                 && self.data[group].forced == Some(ForcedTakeover::Diverging)
@@ -396,6 +402,7 @@ impl SimWorld {
         let data = &self.data[group];
         if !data.log(writer).continues(data.log(1 - writer))
             && self.streams(writer, group, connected)
+            && !self.is_detached(writer, group)
         {
             self.data[group].replicas[1 - writer].follows = false;
         }
@@ -430,11 +437,13 @@ impl SimWorld {
             && healthy
             && self.writes(writer, group)
             && self.data[group].replicas[1 - writer].follows
+            && !self.is_detached(1 - writer, group)
     }
 
     fn run_verbs(&mut self, node: usize, group: usize, connected: bool) {
         let writes = self.writes(node, group);
-        let source = connected && self.writes(1 - node, group);
+        let is_detached = self.is_detached(node, group);
+        let source = connected && self.writes(1 - node, group) && !is_detached;
         let data = &mut self.data[group];
         if !self.nodes[node].hands_up {
             return;
@@ -454,13 +463,14 @@ impl SimWorld {
         }
         let writer = if writes { node } else { 1 - node };
         let replicas = &self.data[group].replicas;
+        let has_served_data = if self.is_detached(writer, group) {
+            !self.is_replica_behind(1 - writer, group)
+        } else {
+            replicas[0].stored.log == replicas[1].stored.log
+        };
         let fit = match self.streams(writer, group, connected) {
             _ if writes && self.is_database_down(node, group) => Err("it does not run".to_owned()),
-            true if !replicas[writer].standalone
-                && replicas[0].stored.log == replicas[1].stored.log =>
-            {
-                Ok(SyncState::InSync)
-            }
+            true if !replicas[writer].standalone && has_served_data => Ok(SyncState::InSync),
             true => Ok(SyncState::Behind(0)),
             false => Ok(SyncState::Unknown),
         };
@@ -469,7 +479,7 @@ impl SimWorld {
             .replica
             .is_some_and(|settings| settings.reports)
         {
-            let at_rest = !writes && fit == Ok(SyncState::Unknown);
+            let at_rest = !writes && fit == Ok(SyncState::Unknown) && !is_detached;
             let position = at_rest.then(|| replicas[node].stored.position());
             facts.data = DataState {
                 identity: Some(1),
@@ -477,6 +487,7 @@ impl SimWorld {
                 origin: false,
                 follower: replicas[node].stored.has_followed,
             };
+            facts.incomplete = self.nodes[node].resources[group].is_outdated;
         }
         let replica = &mut self.data[group].replicas[node];
         let observation = ReplicaObservation {

@@ -51,6 +51,8 @@ pub struct SimResource {
     pub(crate) expired: Option<GroupCondition>,
     /// The lifetime of the address while it is not being renewed.
     pub lifetime: Option<SimAddressLifetime>,
+    /// The driver has noted that the disk of the group's volume lacks committed writes.
+    pub(crate) is_outdated: bool,
 }
 
 /// The faults of a group's agents and service on one node, as counts of active faults.
@@ -84,6 +86,8 @@ pub struct AgentFaultCounts {
     pub unreachable: u32,
     /// The service runs on this node even while its group is on another.
     pub stray: u32,
+    /// The disk of the group's volume is detached.
+    pub disk_detaches: u32,
     /// This node lacks a disk that the service uses on the others.
     pub(crate) lacks_mount: bool,
     /// The inventories that this node asks for do not arrive.
@@ -119,6 +123,7 @@ impl SimResource {
             lingers: false,
             expired: None,
             lifetime: None,
+            is_outdated: false,
         }
     }
 

@@ -83,7 +83,7 @@ impl LastingFault {
                 ..
             } => SimFaultKind::Dies,
             LastingFault::Agent {
-                misdeed: SimAgentFault::ServiceDies,
+                misdeed: SimAgentFault::ServiceDies | SimAgentFault::DiskDetaches,
                 ..
             } => SimFaultKind::ServiceDies,
             LastingFault::Agent {

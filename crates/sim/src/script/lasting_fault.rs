@@ -144,6 +144,8 @@ pub enum SimAgentFault {
     ServiceDies,
     /// The service hangs at once, and again after each start.
     ServiceHangs,
+    /// The disk of the group's volume detaches.
+    DiskDetaches,
     /// The service runs, and its port refuses clients.
     PortRefuses,
     /// The clients' network, which carries no heartbeats, does not reach this node.

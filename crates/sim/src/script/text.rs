@@ -11,7 +11,7 @@ use systole_types::{ClusterRequest, GroupSelection, MoveRequest, NodeName};
 use thiserror::Error;
 
 /// The keywords of agent faults. Each takes a node and a group.
-const AGENT_FAULTS: [(SimAgentFault, &str); 27] = [
+const AGENT_FAULTS: [(SimAgentFault, &str); 28] = [
     (SimAgentFault::StartFails, "start-fails"),
     (SimAgentFault::StopFails, "stop-fails"),
     (SimAgentFault::Hangs, "hangs"),
@@ -22,6 +22,7 @@ const AGENT_FAULTS: [(SimAgentFault, &str); 27] = [
     (SimAgentFault::Dies, "agent-dies"),
     (SimAgentFault::ServiceDies, "service-dies"),
     (SimAgentFault::ServiceHangs, "service-hangs"),
+    (SimAgentFault::DiskDetaches, "disk-detaches"),
     (SimAgentFault::PortRefuses, "port-refuses"),
     (SimAgentFault::Unreachable, "service-unreachable"),
     (SimAgentFault::Stray, "stray-service"),

@@ -1,6 +1,7 @@
 //! Reads one device from DRBD 8.4's /proc/drbd. Unlike its tools, that file has the progress of a resync.
 
 use crate::protocol::{Bytes, DriverSyncState};
+use systole_replication::volume::disks::{DiskPair, DiskState};
 
 /// The state of the connection to the peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,26 +12,6 @@ pub enum Link {
     Established,
     Resyncing,
     Verifying,
-}
-
-/// The state of a node's disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DiskState {
-    /// It is not attached, or has failed.
-    Absent,
-    Inconsistent,
-    Outdated,
-    /// It is whole, but the peer's may be newer.
-    Consistent,
-    UpToDate,
-    Unknown,
-}
-
-impl DiskState {
-    /// Whether the disk has a usable file system, of any age.
-    pub fn is_whole(self) -> bool {
-        matches!(self, Self::Outdated | Self::Consistent | Self::UpToDate)
-    }
 }
 
 /// The state of a DRBD device on this node.
@@ -93,14 +74,19 @@ impl DeviceStatus {
         !matches!(self.link, Link::StandAlone | Link::Connecting)
     }
 
-    /// Whether both disks have every write.
-    pub fn is_in_sync(&self) -> bool {
-        self.is_connected() && [self.disk, self.peer_disk] == [DiskState::UpToDate; 2]
+    /// Returns the states of both disks.
+    pub fn disks(&self) -> DiskPair {
+        DiskPair {
+            is_primary: self.is_primary,
+            is_connected: self.is_connected(),
+            own: self.disk,
+            peer: self.peer_disk,
+        }
     }
 
-    /// Whether this is a primary that confirms writes which its own disk does not get.
-    pub fn writes_only_to_peer(&self) -> bool {
-        self.is_primary && self.disk == DiskState::Absent && self.peer_disk == DiskState::UpToDate
+    /// Whether both disks have every write.
+    pub fn is_in_sync(&self) -> bool {
+        self.disks().is_in_sync()
     }
 
     /// Returns the state for the daemon. A peer can take over from a primary whose disk has failed.

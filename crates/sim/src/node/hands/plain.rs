@@ -200,7 +200,8 @@ impl SimResource {
         if lacks_address && faults.hangs == 0 {
             return Err("cannot assign requested address".to_owned());
         }
-        if faults.start_fails > 0 || faults.hangs > 0 {
+        let lacks_data = faults.disk_detaches > 0 || self.is_outdated;
+        if faults.start_fails > 0 || faults.hangs > 0 || lacks_data {
             return Err("exit code 1".to_owned());
         }
 
