@@ -25,6 +25,9 @@ pub struct Verification {
     pub equal: usize,
     pub different: Vec<String>,
     pub unverified: Vec<String>,
+    /// The tables that the primary cannot read.
+    #[serde(default)]
+    pub damaged: Vec<String>,
     /// A number that changes with DDL, as it was at the start, if the replica executes DDL itself.
     #[serde(default)]
     pub schema_changes: u64,
@@ -41,7 +44,9 @@ impl Verification {
     /// their revision. A known difference lasts until the table is seen to be equal.
     fn succeed(&mut self, stored: &Verification, is_kept: impl Fn(u64) -> bool) {
         self.revision = stored.revision + 1;
-        let found = self.different.iter().chain(&self.unverified);
+        let found = [&self.different, &self.unverified, &self.damaged]
+            .into_iter()
+            .flatten();
         self.reported_in = found.map(|name| (name.clone(), self.revision)).collect();
 
         let was_different = |name: &mut String| stored.different.contains(name);
@@ -50,6 +55,7 @@ impl Verification {
         for (list, known) in [
             (&mut self.different, &stored.different),
             (&mut self.unverified, &stored.unverified),
+            (&mut self.damaged, &stored.damaged),
         ] {
             for name in known {
                 let revision = stored.reported_in.get(name).copied().unwrap_or(0);

@@ -7,6 +7,11 @@ use mysql_common::proto::codec::error::PacketCodecError;
 use std::path::PathBuf;
 use systole_io::files::FileError;
 
+/// The codes for a crashed or corrupt table or index, an engine's read error, and a missing tablespace.
+const DAMAGED_TABLE: [u16; 17] = [
+    126, 127, 130, 134, 144, 145, 1030, 1033, 1034, 1035, 1194, 1195, 1712, 1812, 1814, 1877, 1932,
+];
+
 /// The result of an action of the MariaDB driver.
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -186,6 +191,11 @@ impl Error {
             self,
             Error::Server { .. } | Error::Unverified | Error::OtherLoginMethod
         )
+    }
+
+    /// Whether the server cannot read a table, because its file is corrupt or missing.
+    pub fn is_damaged_table(&self) -> bool {
+        matches!(self, Error::Server { code, .. } if DAMAGED_TABLE.contains(code))
     }
 }
 

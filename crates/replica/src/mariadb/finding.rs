@@ -210,6 +210,10 @@ pub enum MariaFinding {
     )]
     TablesDiffer(String),
     #[error(
+        "the primary has damaged tables. Move the group to the standby, then rebuild the former primary's replica: {0}"
+    )]
+    DamagedOnPrimary(String),
+    #[error(
         "not all tables could be compared with the primary's. Run `systole replica verify` on the standby at a quiet time: {0}"
     )]
     NotCompared(String),

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// A table that stores its rows on this server's disk.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Table {
     database: String,
     name: String,
@@ -43,12 +43,21 @@ impl Column {
 impl Table {
     /// Lists the InnoDB, Aria and MyISAM tables.
     pub fn all(session: &mut MariaSession) -> Result<Vec<Table>> {
+        Table::matching(session, "TRUE")
+    }
+
+    /// Lists those that were created or altered at or after a Unix time. The server opens every table for that.
+    pub fn created_since(session: &mut MariaSession, time: i64) -> Result<Vec<Table>> {
+        Table::matching(session, &format!("UNIX_TIMESTAMP(create_time) >= {time}"))
+    }
+
+    fn matching(session: &mut MariaSession, condition: &str) -> Result<Vec<Table>> {
         let rows = session.rows(&format!(
             "SELECT table_schema AS db, table_name AS name, table_type AS kind,
                  CONCAT(BINARY CONVERT(table_schema USING filename), '/', BINARY CONVERT(table_name USING filename)) AS file
              FROM information_schema.tables
              WHERE {USER_SCHEMAS} AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
-                 AND engine IN ('InnoDB', 'Aria', 'MyISAM') ORDER BY 1, 2"
+                 AND engine IN ('InnoDB', 'Aria', 'MyISAM') AND {condition} ORDER BY 1, 2"
 ))?;
         rows.iter()
             .map(|row| {

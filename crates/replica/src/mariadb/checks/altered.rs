@@ -1,5 +1,6 @@
 //! Finds the tables whose definition has changed since they were last compared. DDL is replicated as
-//! a statement, so `ADD COLUMN ... DEFAULT UUID()` gives each node other rows.
+//! a statement, so `ADD COLUMN ... DEFAULT UUID()` gives each node other rows. A restore with
+//! `sql_log_bin=0` creates its tables on the primary alone.
 
 use crate::error::{IoContext, SystemError};
 use crate::files;
@@ -18,6 +19,8 @@ use std::time::Duration;
 
 /// The statements of a migration within this time share one comparison.
 const INTERVAL: Duration = Duration::from_secs(60);
+/// Allows for a primary whose clock is behind.
+const CLOCK_MARGIN_SECONDS: i64 = 60;
 
 /// The moment up to which changes of definitions have been dealt with.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
@@ -26,6 +29,9 @@ pub struct SchemaMark {
     schema_changes: u64,
     /// Seconds since 1970.
     time: i64,
+    /// See [`unlogged_creations`].
+    #[serde(default)]
+    unlogged_creations: Option<i64>,
 }
 
 impl SchemaMark {
@@ -46,6 +52,7 @@ impl SchemaMark {
         Ok(SchemaMark {
             schema_changes: 0,
             time: marker.map_or(0, |marker| marker.mtime()),
+            unlogged_creations: None,
         })
     }
 
@@ -80,12 +87,30 @@ fn ddl_count(replica: &mut MariaSession) -> Result<u64> {
         .get("Slave_DDL_Groups")
 }
 
+/// Returns how many more tables the primary has created than the replica. Only a change of that number
+/// means something, because each server counts from its own start.
+fn unlogged_creations(primary: &mut MariaSession, replica: &mut MariaSession) -> Result<i64> {
+    const COUNT: &str = "variable_value FROM information_schema.global_status \
+        WHERE variable_name = 'COM_CREATE_TABLE'";
+    let (theirs, ours): (i64, i64) = (primary.value(COUNT)?, replica.value(COUNT)?);
+    Ok(theirs.wrapping_sub(ours))
+}
+
 /// Returns whether a comparison is due, and if so records that it starts.
-pub fn claim_turn(instance: &MariaInstance, replica: &mut MariaSession) -> Result<bool> {
+pub fn claim_turn(
+    instance: &MariaInstance,
+    primary: &mut MariaSession,
+    replica: &mut MariaSession,
+) -> Result<bool> {
     let started = runtime_file("altered.started");
     if files::is_newer_than(&started, INTERVAL)
         || files::is_newer_than(&instance.store().marker_path(DataMarker::Replica), INTERVAL)
-        || schema_version(instance, replica)? == SchemaMark::read(instance)?.schema_changes
+    {
+        return Ok(false);
+    }
+    let mark = SchemaMark::read(instance)?;
+    if schema_version(instance, replica)? == mark.schema_changes
+        && Some(unlogged_creations(primary, replica)?) == mark.unlogged_creations
     {
         return Ok(false);
     }
@@ -96,22 +121,34 @@ pub fn claim_turn(instance: &MariaInstance, replica: &mut MariaSession) -> Resul
 /// Waits for running DDL. Returns the changed tables, and the mark to save once they are compared.
 pub fn tables(
     instance: &MariaInstance,
+    primary: &mut MariaSession,
     replica: &mut MariaSession,
 ) -> Result<(Vec<Table>, SchemaMark)> {
-    let since = SchemaMark::read(instance)?.time;
-    let mark = SchemaMark {
-        schema_changes: schema_version(instance, replica)?,
-        time: replica.value("UNIX_TIMESTAMP()")?,
-    };
+    let last = SchemaMark::read(instance)?;
+    let schema_changes = schema_version(instance, replica)?;
+    let time = replica.value("UNIX_TIMESTAMP()")?;
     if ddl_count(replica)? > 0 {
         let upstream = Upstream::observe(replica)?.ok_or(Error::ReplicaDisconnected)?;
         relay::wait_until_applied(replica, &upstream.received)?;
     }
+    let mark = SchemaMark {
+        schema_changes,
+        time,
+        unlogged_creations: Some(unlogged_creations(primary, replica)?),
+    };
 
     let mut altered = Vec::new();
     for table in Table::all(replica)? {
-        if table.is_defined_since(&instance.directory, since)? {
+        if table.is_defined_since(&instance.directory, last.time)? {
             altered.push(table);
+        }
+    }
+    if mark.unlogged_creations != last.unlogged_creations {
+        let since = last.time.saturating_sub(CLOCK_MARGIN_SECONDS);
+        for table in Table::created_since(primary, since)? {
+            if !altered.contains(&table) {
+                altered.push(table);
+            }
         }
     }
     Ok((altered, mark))

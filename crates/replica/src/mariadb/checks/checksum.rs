@@ -77,7 +77,8 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Compares the current rows, up to the first difference.
+    /// Compares the current rows, up to the first difference. A damaged table of the replica is a
+    /// difference, and one of the primary an error.
     pub fn table(&mut self, table: &Table) -> Result<Likeness> {
         let columns = table.columns(&mut self.primary)?;
         let key = self.chunk_key(table, &columns)?;
@@ -169,6 +170,7 @@ impl Comparison {
                 code: NO_SUCH_COLUMN | NO_SUCH_TABLE,
                 ..
             }) => BucketSums::from([(BUCKETS, 0)]),
+            Err(error) if error.is_damaged_table() => BucketSums::from([(BUCKETS, 0)]),
             result => result?,
         };
         std::thread::sleep(pause);

@@ -261,6 +261,11 @@ fn observe_replica(
                     &host,
                 ));
             }
+            findings.extend(verify::follow_ddl(
+                instance,
+                &mut primary.session,
+                &mut local,
+            ));
             // The gate reads the anchor whenever it reconnects.
             let recorded = events::remember_disabled(instance, &mut primary.session)
                 .and_then(|()| gate::take_over_syncs(&mut local, &mut primary.session))

@@ -55,7 +55,12 @@ fn altered_error_file() -> PathBuf {
 fn findings(result: &Verification) -> Vec<MariaFinding> {
     let different = some_names(&result.different).map(MariaFinding::TablesDiffer);
     let unverified = some_names(&result.unverified).map(MariaFinding::NotCompared);
-    different.into_iter().chain(unverified).collect()
+    // A rebuild from such a primary would replace the only readable rows.
+    let damaged = some_names(&result.damaged).map(MariaFinding::DamagedOnPrimary);
+    [damaged, different, unverified]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Deletes the last result, because the data or their role change.
@@ -82,18 +87,23 @@ pub fn supervise(instance: &MariaInstance) -> Vec<MariaFinding> {
     });
     let failure = failure.unwrap_or_else(|error| Some(error.to_string()));
     all.extend(failure.map(MariaFinding::NotCompared));
-    let failure = follow_ddl(instance).unwrap_or_else(|error| Some(error.to_string()));
-    all.extend(failure.map(MariaFinding::NotCompared));
     all
 }
 
 /// Starts the job for altered tables if it is due. Returns the error of the previous one.
-fn follow_ddl(instance: &MariaInstance) -> Result<Option<String>> {
-    let mut replica = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
-    if altered::claim_turn(instance, &mut replica)? {
-        command::in_background(&["mariadb", ALTERED_JOB])?;
-    }
-    Ok(files::read_optional_text(altered_error_file())?)
+pub fn follow_ddl(
+    instance: &MariaInstance,
+    primary: &mut MariaSession,
+    replica: &mut MariaSession,
+) -> Option<MariaFinding> {
+    let mut last_error = || -> Result<Option<String>> {
+        if altered::claim_turn(instance, primary, replica)? {
+            command::in_background(&["mariadb", ALTERED_JOB])?;
+        }
+        Ok(files::read_optional_text(altered_error_file())?)
+    };
+    let failure = last_error().unwrap_or_else(|error| Some(error.to_string()));
+    failure.map(MariaFinding::NotCompared)
 }
 
 /// Runs the background job for the tables that DDL has changed. It does not wait for the daily one,
@@ -110,13 +120,13 @@ pub fn after_ddl(instance: &MariaInstance) -> Result<()> {
 fn compare_altered(instance: &MariaInstance) -> Result<()> {
     require_replica(instance)?;
     let mut replica = MariaSession::local(instance, QUERY_TIMEOUT)?;
-    let (tables, mark) = altered::tables(instance, &mut replica)?;
+    let mut comparison = connect(instance, &BACKGROUND)?;
+    let (tables, mark) = altered::tables(instance, &mut comparison.primary, &mut replica)?;
     if tables.is_empty() {
         return mark.save(instance);
     }
 
     let mut result = Verification::default();
-    let mut comparison = connect(instance, &BACKGROUND)?;
     compare_rows(instance, &mut comparison, &BACKGROUND, &tables, &mut result)?;
     // A table that the primary has changed again differs until the replica has done the same.
     let position: GtidState = comparison.primary.value("@@gtid_binlog_pos")?;
@@ -221,6 +231,7 @@ fn compare_rows(
             }
             Ok(Likeness::Different) => (&mut result.different, "differs".to_owned()),
             Ok(Likeness::Busy) => (&mut result.unverified, "changes too fast".to_owned()),
+            Err(error) if error.is_damaged_table() => (&mut result.damaged, error.to_string()),
             Err(error @ Error::Server { .. }) => (&mut result.unverified, error.to_string()),
             Err(error) => return Err(error),
         };

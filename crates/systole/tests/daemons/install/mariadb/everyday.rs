@@ -41,11 +41,41 @@ fn only_an_altered_table_is_compared_soon_after_its_migration() {
             alpha.synchronize();
         };
         restart();
-        beta.until("driver verify-altered", "");
+        beta.until(
+            "driver verify-altered && rm -f $DATA/.systole/data.verified",
+            "",
+        );
         alpha.sql("ALTER TABLE old ADD n INT");
         restart();
         beta.sh("rm /run/systole-mariadb/altered.started");
         beta.shows("shop.old");
+    });
+}
+
+#[test]
+fn an_unlogged_restore_and_a_damaged_table_are_reported() {
+    with_pair(|alpha, beta| {
+        alpha.sql("CREATE TABLE notes (id INT PRIMARY KEY) ENGINE=MyISAM SELECT seq AS id FROM seq_1_to_100");
+        alpha.order(1);
+        beta.sh("driver catch-up; driver verify-altered; touch -d '2 minutes ago' $DATA/.systole/data.replica");
+
+        alpha.sql(
+            "SET sql_log_bin = 0; CREATE TABLE restored LIKE orders; INSERT INTO restored VALUES (2, 'backup');
+             DROP TABLE orders; RENAME TABLE restored TO orders",
+        );
+        let report = beta.shows("risk: tables differ");
+        assert!(report.contains("on the standby: shop.orders\n"), "{report}");
+
+        let damage = "sql 'FLUSH LOCAL TABLES'; truncate -s 20 $DATA/shop/notes.MYI";
+        beta.sh(damage);
+        beta.expect(
+            "driver verify",
+            1,
+            "on the standby: shop.notes, shop.orders",
+        );
+        alpha.sh(damage);
+        beta.expect("driver verify", 1, "primary's replica: shop.notes");
+        beta.shows("risk: the primary has damaged tables");
     });
 }
 
