@@ -57,7 +57,8 @@ impl ManagedGroup {
             .is_some_and(|claim| claim.fitness == Fitness::Failed);
         if failed && replica.settings.reports {
             return Some(format!(
-                "only {other} has every commit, and the group failed there; `{ShowStatus}` on {other} shows what to fix"
+                "only {other} has every commit, and the group failed there; `{ShowStatus}` on {other} shows what to fix. \
+                 If its data are gone, accept the loss with: {AcceptLoss}"
             ));
         }
         if !serves && let Some(advice) = replica.lost_record_advice(cx, peer) {
