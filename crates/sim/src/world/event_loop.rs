@@ -454,6 +454,15 @@ impl SimWorld {
             || shown && node.unplugged_at.is_some_and(|at| at >= window_start)
     }
 
+    /// Returns whether a third node has taken the group from `other`, and has not heard it since. That
+    /// takeover was judged already, so the node that gets the group next needs no evidence of its own.
+    fn was_taken_over(&self, index: usize, other: usize, group: usize) -> bool {
+        let held_since = |node: usize| self.nodes[node].resources[group].held_since;
+        (0..self.nodes.len())
+            .filter(|third| ![index, other].contains(third))
+            .any(|third| held_since(third) > held_since(other).max(self.silent_since(third, other)))
+    }
+
     /// Returns whether the node has run for less than `deadtime`. Anything that it has then
     /// received from a long-silent peer must be a replay.
     fn is_young(&self, index: usize) -> bool {
@@ -511,7 +520,7 @@ impl SimWorld {
             }
             let since = self.silent_since(index, other);
             // A node without any carrier must assume that it is the one that is cut off.
-            let isolated = self.is_isolated(index);
+            let isolated = self.is_isolated(index) && !self.was_taken_over(index, other, group);
             // A replayed report of isolation lets a vote replace the wait. V1 judges that vote.
             let has_vote = !self.acts_as_pair(index) && self.plan.third_voter().is_some();
             let young = self.oracle.last_heard(index, other).is_none()
