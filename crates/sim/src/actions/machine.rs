@@ -24,7 +24,10 @@ impl SimWorld {
         });
         match damage {
             StateDamage::Lost => self.forget_grants(index),
-            StateDamage::Old => self.excuse_data(),
+            StateDamage::Old => {
+                self.forget_grants(index);
+                self.note_restore();
+            }
             StateDamage::LogTail => self.lose_log_tail(index),
             StateDamage::Torn => {}
         }

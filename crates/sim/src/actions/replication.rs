@@ -37,10 +37,10 @@ pub(crate) struct ReplicatedData {
     replicas: [SimReplica; 2],
     /// The forced takeover that currently puts this group's data at risk.
     forced: Option<ForcedTakeover>,
-    /// True if data loss is tolerated because Systole cannot prevent it: an old state directory was
-    /// restored, or each node had its own witness store.
+    /// True if data loss is tolerated because Systole cannot prevent it: each node had its own witness
+    /// store.
     pub(crate) excused: bool,
-    /// The nodes that have lost their state directory. Data loss is excused only if both have.
+    /// The nodes that have lost their state directory, or have an old one. Data loss is excused only if both have.
     pub(crate) forgot: [bool; 2],
     /// When a forced takeover that concerned this group last started any group.
     pub(crate) forced_start_at: Option<u64>,
@@ -238,11 +238,6 @@ impl SimWorld {
             self.data[group].has_two_histories = false;
             self.data[group].forgot = [false; 2];
         }
-    }
-
-    /// Stops checking for data loss, which the core cannot prevent until its records are current.
-    pub(crate) fn excuse_data(&mut self) {
-        self.data.iter_mut().for_each(|data| data.excused = true);
     }
 
     /// Excuses the groups that a forced takeover can affect: all but those that the node already
