@@ -5,6 +5,7 @@
 use super::Invariant;
 use crate::clock::{MS, SECOND};
 use crate::network::SimLinkKind;
+use crate::node::agents::SimResource;
 use crate::node::leaders::PERIOD;
 use crate::oracle::InvariantViolation;
 use crate::run::{check_served, nanos};
@@ -184,6 +185,10 @@ pub(crate) fn lose_one(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     let attacked = world.random.chance(500);
     world.recorded.clear();
     world.run(4 * keepalive)?;
+    let lost_groups: Vec<usize> = (0..world.plan.groups().len())
+        .filter(|group| world.nodes[node].resources[*group].holds)
+        .collect();
+    let failbacks_before = world.failbacks;
     world.power_cut(node, None);
     let end = world.now + failover_time(world);
     // Two survivors with different configurations both send ARP probes until one of them yields.
@@ -218,6 +223,16 @@ pub(crate) fn lose_one(world: &mut SimWorld) -> Result<(), InvariantViolation> {
         }
     }
     world.run(end.saturating_sub(world.now))?;
+
+    // A delayed failback between the survivors may be under way. Only the failover has this deadline.
+    let runs = |group: &usize| {
+        let mut resources = world.nodes.iter().map(|node| &node.resources[*group]);
+        resources.any(SimResource::answers_clients)
+    };
+    let is_moving = !(0..world.plan.groups().len()).all(|group| runs(&group));
+    if is_moving && world.failbacks > failbacks_before && lost_groups.iter().all(runs) {
+        world.run(2 * AGENT_NS + SLACK_NS + transit(world))?;
+    }
     check_served(
         world,
         if attacked {
