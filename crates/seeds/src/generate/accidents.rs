@@ -168,7 +168,8 @@ impl Story {
         };
         let ms = Some(1000 + self.random.below(self.settle_ms));
         self.add(SimAction::Fault { fault, ms });
-        self.now_ms += 1000;
+        // The driver notices within this time, but the group may not have moved yet.
+        self.now_ms += 200;
         self.pause();
     }
 
