@@ -210,7 +210,7 @@ pub enum MariaFinding {
     )]
     TablesDiffer(String),
     #[error(
-        "the primary has damaged tables. Move the group to the standby, then rebuild the former primary's replica: {0}"
+        "the primary has damaged tables. If the standby can read them, move the group, then rebuild the former primary's replica: {0}"
     )]
     DamagedOnPrimary(String),
     #[error(

@@ -134,6 +134,7 @@ fn compare_altered(instance: &MariaInstance) -> Result<()> {
     if let Some(untouched) = altered::untouched_since(instance, &mut replica, mark)? {
         result.different.retain(|name| untouched.contains(name));
         result.unverified.retain(|name| untouched.contains(name));
+        result.damaged.retain(|name| untouched.contains(name));
     }
 
     require_replica(instance)?;
