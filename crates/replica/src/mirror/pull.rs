@@ -76,12 +76,7 @@ impl PulledTree {
         let usable = space::DiskSpace::of(root)
             .context("examine", &self.share.path)?
             .usable();
-        let needed = plan
-            .files
-            .iter()
-            .map(|entry| plan.space(entry))
-            .fold(0, u64::saturating_add);
-        if needed > usable {
+        if plan.total_space(&plan.files) > usable {
             Err(MirrorError::DiskFull(self.share.path.clone()))
         } else {
             Ok(())

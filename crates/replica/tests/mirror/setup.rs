@@ -74,6 +74,26 @@ fn setup_checks_first_and_remove_undoes_it() {
 }
 
 #[test]
+fn first_copy_reports_what_is_left_before_each_batch() {
+    let _permit = TestPermit::take();
+    let (alpha, beta) = machines();
+    // Each file counts as one block of 4 KiB.
+    alpha.sh("cd /var/www; rm -r html; head -c 5512 /dev/zero | split -a 4 -b 1; m setup");
+    let output = beta.sh("m setup");
+    let left: Vec<_> = output
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("/var/www: "))
+        .collect();
+    assert_eq!(
+        left,
+        [
+            "5512 files (21 MB) left to copy",
+            "512 files (2 MB) left to copy"
+        ]
+    );
+}
+
+#[test]
 fn a_reinstalled_home_node_gets_the_files_back_and_directories_can_change() {
     let (_permit, alpha, beta) = running("");
     alpha.kill();

@@ -24,6 +24,7 @@ use crate::mirror::tree::ledger::{VersionLedger, fingerprint};
 use crate::mirror::tree::marker::{self, INCOMING};
 use crate::mirror::tree::{walk::walk, watch::TreeWatcher};
 use crate::mirror::wire::{Content, PullRequest, Scope, TreeEntry, TreePath};
+use crate::protocol::Bytes;
 use rustix::fs::{Timespec, Timestamps, UTIME_OMIT};
 use std::collections::HashSet;
 use std::ffi::OsStr;
@@ -223,6 +224,10 @@ impl<'a> TreeUpdate<'a> {
             self.memory.ledger.append(&plan.versions)
         };
         recorded.map_err(|error| MirrorError::from(error).on_disk_of(Path::new(DURABLE)))?;
+        if plan.is_full {
+            // The ledger grows with the tree, and the next pass may be the final one of a switchover.
+            self.memory.ledger.load();
+        }
 
         if self.has_left_nothing() {
             self.require_standby()?;
@@ -270,7 +275,7 @@ impl<'a> TreeUpdate<'a> {
         let (databases, files): (Vec<_>, Vec<_>) =
             contested.partition(|entry| plan.is_database(&entry.path));
         if !files.is_empty() {
-            self.announce(plan, &files);
+            self.announce(files.len(), Bytes(plan.total_space(files.iter().copied())));
         }
         let (incoming, spares) = (self.staging()?, self.spares()?);
         let files = self.stage(plan, &files, &incoming)?;

@@ -246,6 +246,14 @@ impl PassPlan {
         }
     }
 
+    /// Returns the space that all these files need.
+    pub fn total_space<'a>(&self, files: impl IntoIterator<Item = &'a TreeEntry>) -> u64 {
+        files
+            .into_iter()
+            .map(|entry| self.space(entry))
+            .fold(0, u64::saturating_add)
+    }
+
     /// Returns everything that is to be created or changed.
     pub fn entries(&self) -> impl Iterator<Item = &TreeEntry> {
         [

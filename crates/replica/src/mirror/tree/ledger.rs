@@ -10,7 +10,7 @@ use crate::mirror::wire::{Content, TreePath};
 use std::collections::HashSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Identifies one version of a file or link.
 pub fn fingerprint(path: &TreePath, content: &Content) -> u64 {
@@ -30,14 +30,39 @@ pub fn fingerprint(path: &TreePath, content: &Content) -> u64 {
     }
 }
 
-/// The ledger of one directory. It is read only when it is first asked.
+/// A ledger in memory.
+#[derive(Debug)]
+struct LoadedVersions {
+    /// In order, which takes less than half the memory of a set.
+    stored: Vec<u64>,
+    appended: HashSet<u64>,
+}
+
+impl LoadedVersions {
+    fn read(generations: [&Path; 2]) -> LoadedVersions {
+        let mut stored = Vec::new();
+        for path in generations {
+            let bytes = std::fs::read(path).unwrap_or_default();
+            stored.extend(bytes.as_chunks().0.iter().copied().map(u64::from_be_bytes));
+        }
+        stored.sort_unstable();
+        stored.dedup();
+        stored.shrink_to_fit();
+        LoadedVersions {
+            stored,
+            appended: HashSet::new(),
+        }
+    }
+}
+
+/// The ledger of one directory. It is read only when it is loaded or first asked.
 #[derive(Debug)]
 pub struct VersionLedger {
     current: PathBuf,
     /// The generation before, because a power failure can bring back a version that was just
     /// replaced.
     previous: PathBuf,
-    loaded: Option<HashSet<u64>>,
+    loaded: Option<LoadedVersions>,
 }
 
 impl VersionLedger {
@@ -54,16 +79,18 @@ impl VersionLedger {
 
     /// Whether the peer has had this version.
     pub fn contains(&mut self, version: u64) -> bool {
-        let load = || {
-            let contents =
-                [&self.current, &self.previous].map(|path| std::fs::read(path).unwrap_or_default());
-            contents
-                .iter()
-                .flat_map(|bytes| bytes.as_chunks().0)
-                .map(|bytes| u64::from_be_bytes(*bytes))
-                .collect()
-        };
-        self.loaded.get_or_insert_with(load).contains(&version)
+        let loaded = self.loaded();
+        loaded.stored.binary_search(&version).is_ok() || loaded.appended.contains(&version)
+    }
+
+    /// Reads the ledger now, so that no later question has to wait for that.
+    pub fn load(&mut self) {
+        self.loaded();
+    }
+
+    fn loaded(&mut self) -> &LoadedVersions {
+        self.loaded
+            .get_or_insert_with(|| LoadedVersions::read([&self.current, &self.previous]))
     }
 
     /// Adds versions durably.
@@ -73,7 +100,7 @@ impl VersionLedger {
         }
         self.loaded
             .iter_mut()
-            .for_each(|loaded| loaded.extend(versions));
+            .for_each(|loaded| loaded.appended.extend(versions));
         files::touch(&self.current)?;
         let bytes: Vec<_> = versions
             .iter()
@@ -104,5 +131,52 @@ impl VersionLedger {
             files::rename(&self.current, &self.previous)?;
         }
         files::rename(&new, &self.current)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn ledger_in(directory: &Path) -> VersionLedger {
+        VersionLedger {
+            current: directory.join("versions"),
+            previous: directory.join("versions.old"),
+            loaded: None,
+        }
+    }
+
+    fn known(ledger: &mut VersionLedger) -> Vec<u64> {
+        (0..10).filter(|it| ledger.contains(*it)).collect()
+    }
+
+    #[test]
+    fn two_generations_are_known_with_what_was_appended_to_them() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut ledger = ledger_in(directory.path());
+        ledger.restart(&[9, 1]).unwrap();
+        assert_eq!(known(&mut ledger), [1, 9]);
+        ledger.restart(&[8, 2, 5]).unwrap();
+        ledger.append(&[7]).unwrap();
+        assert_eq!(known(&mut ledger), [1, 2, 5, 7, 8, 9]);
+        ledger.restart(&[5, 3]).unwrap();
+        ledger.load();
+        ledger.append(&[4]).unwrap();
+
+        for mut ledger in [ledger, ledger_in(directory.path())] {
+            assert_eq!(known(&mut ledger), [2, 3, 4, 5, 7, 8]);
+        }
+    }
+
+    #[test]
+    fn loaded_ledger_is_not_read_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut ledger = ledger_in(directory.path());
+        ledger.restart(&[2, 1]).unwrap();
+        ledger.load();
+        std::fs::remove_file(&ledger.current).unwrap();
+        assert_eq!(known(&mut ledger), [1, 2]);
     }
 }

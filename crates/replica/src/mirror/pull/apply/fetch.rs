@@ -35,8 +35,9 @@ impl TreeUpdate<'_> {
     /// Fetches and installs files that displace nothing but their own old versions.
     pub(super) fn copy_files(&mut self, plan: &PassPlan, files: &[&TreeEntry]) -> Result<()> {
         let mut remaining = files;
+        let mut bytes_left = plan.total_space(files.iter().copied());
         while !remaining.is_empty() {
-            self.announce(plan, remaining);
+            self.announce(remaining.len(), Bytes(bytes_left));
             let mut bytes = 0_u64;
             let fits = |entry: &&&TreeEntry| {
                 let has_room = bytes < BATCH_BYTES;
@@ -46,6 +47,7 @@ impl TreeUpdate<'_> {
             let (batch, rest) =
                 remaining.split_at(remaining.iter().take(BATCH_FILES).take_while(fits).count());
             remaining = rest;
+            bytes_left = bytes_left.saturating_sub(plan.total_space(batch.iter().copied()));
 
             let incoming = self.staging()?;
             let staged = self.stage(plan, batch, &incoming)?;
@@ -55,23 +57,16 @@ impl TreeUpdate<'_> {
     }
 
     /// Reports what is left to copy.
-    pub(super) fn announce(&mut self, plan: &PassPlan, files: &[&TreeEntry]) {
+    pub(super) fn announce(&mut self, files: usize, bytes: Bytes) {
         if self.is_preview {
             return;
         }
 
-        let bytes = Bytes(
-            files
-                .iter()
-                .map(|entry| plan.space(entry))
-                .fold(0, u64::saturating_add),
-        );
         // Only the estimate of `catch-up` depends on this.
         let _ = self.share.set(Fact::Pending, bytes.0);
         (self.progress)(&format!(
-            "{}: {} files ({bytes}) left to copy",
-            self.share.path.display(),
-            files.len()
+            "{}: {files} files ({bytes}) left to copy",
+            self.share.path.display()
         ));
     }
 
