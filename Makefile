@@ -302,7 +302,7 @@ test-cgroup-v1: ## test real-time scheduling in a control group without a budget
 	$(RUN_TESTS)
 
 ## Measurements
-.PHONY: bench bench-failover bench-twin bench-site bench-lab sim-mutants
+.PHONY: bench bench-failover bench-twin bench-site bench-lab bench-volume sim-mutants
 
 # Building the test `executable` builds systoled, with the same libraries as the benchmarks.
 bench: ## measure a pair's failover times, heartbeat latency and idle cost
@@ -325,6 +325,9 @@ bench-site: setup-test-full setup-site $(if $(SYSTOLE_PROGRAM),,programs) ## mea
 
 bench-lab: setup-test-full setup-failover setup-twin ## measure failover, witness and commit timings on an idle machine (option: ONLY=NAME)
 	$(RUN_TESTS)
+
+bench-volume: setup-test-full setup-volume $(if $(SYSTOLE_PROGRAM),,programs) ## compare the commit rates of one server, a volume and the drivers (option: ONLY="single volume mariadb")
+	$(SUDO) scripts/volume/bench.py $$(dirname $(PROGRAM)) $(ONLY)
 
 sim-mutants: ## check that the simulator detects each deliberate bug in the core
 	cargo xtask mutants --rules --seeds $(SIM_SEEDS) --seconds 600 --jobs 2
@@ -356,4 +359,4 @@ cargo-deny:
 
 # The programs of the package.
 programs:
-	SYSTOLE_VERSION=$$(scripts/version.sh) scripts/build.sh build --locked --release $(PROGRAMS) --package systole-replica --package systole-manual
+	scripts/programs.sh $(PROGRAMS) --package systole-replica --package systole-manual

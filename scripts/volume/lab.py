@@ -63,12 +63,12 @@ def stage_package(programs: Path, root: Path) -> None:
 class Lab:
     """Unless it is persistent, a lab ends with the process that brought it up. Another Lab on the same directory attaches to it."""
 
-    def __init__(self, directory: str | Path, persistent: bool = False) -> None:
+    def __init__(self, directory: str | Path, persistent: bool = False, delays_flushes: bool = False) -> None:
         self.directory = Path(directory).resolve()
         self.persistent = persistent
         self.namespace = Namespace(self.directory)
         self.network = self.namespace.network
-        self.machines = {node: Machine(self.namespace, node, host) for host, node in enumerate(NODES, 10)}
+        self.machines = {node: Machine(self.namespace, node, host, delays_flushes) for host, node in enumerate(NODES, 10)}
 
     def __enter__(self) -> "Lab":
         return self

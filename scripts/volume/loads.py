@@ -1,4 +1,4 @@
-"""Scenarios that take long by design: the soak of a volume in a file, and the rates of commits."""
+"""Scenarios that take long by design: the soak of a volume in a file, and databases under load."""
 
 import os
 import re
@@ -7,6 +7,8 @@ import time
 import sites
 from lab import both
 from pair import Pair, log, other
+
+ROWS = 1200
 
 # Files in tmpfs take the memory, and dirty pages on the volume are then all that the kernel can reclaim. With kswapd held back,
 # the writers must reclaim them themselves, which is when a loop device can deadlock.
@@ -61,47 +63,43 @@ def large_write(pair: Pair) -> None:
     pair.wait_fine()
 
 
-def commits_per_second(pair: Pair) -> float:
-    """Runs eight clients outside the guests, each with one insert in a transaction."""
+def commit_rows(pair: Pair) -> None:
+    """Commits ROWS rows from eight clients outside the guests, each with one insert in a transaction."""
     login = "--no-defaults --skip-ssl -h 192.168.1.10 -u bench -psecret"
-    slap = f"mariadb-slap {login} --create-schema=bench --concurrency=8 --query='INSERT INTO t VALUES (NULL)' --number-of-queries="
-    pair.lab.client(slap + "400")
-    output = pair.lab.client(slap + "1200 --iterations=3").output
-    return 1200 / float(re.findall(r"Average number of seconds .*: ([\d.]+)", output)[0])
+    insert = "--query='INSERT INTO t VALUES (NULL)'"
+    pair.lab.client(f"mariadb-slap {login} --create-schema=bench --concurrency=8 {insert} --number-of-queries={ROWS}")
 
 
-def compare(pair: Pair, unit: str, client: str, arguments: str) -> None:
+def keeps_rows(pair: Pair, unit: str, client: str, arguments: str) -> None:
+    """After a switchover, the database has the rows of the single server and those of the pair."""
     plugin = "WITH mysql_native_password" if unit == "mysql-server" else ""
     statements = f"""CREATE DATABASE bench; CREATE TABLE bench.t (id serial); CREATE USER bench IDENTIFIED {plugin} BY 'secret';
         GRANT ALL ON bench.* TO bench"""
     pair.run("alpha", f'systemctl start {unit}; {client} -e "{statements}"')
-    single = commits_per_second(pair)
+    commit_rows(pair)
     pair.create(f"{unit} {arguments}")
-    paired = commits_per_second(pair)
+    commit_rows(pair)
     assert pair.group("alpha")["copy"]["complete"]
-    log(f"{unit} {arguments}: {paired:.0f} commits/s, {paired / single:.0%} of one server's {single:.0f}")
 
-    count = f"{client} -Ne 'SELECT count(*) FROM bench.t'"
-    rows = pair.run("alpha", count)
     pair.wait_fine()
     pair.run("alpha", "systole standby")
-    assert pair.run("beta", count) == rows
+    assert pair.run("beta", f"{client} -Ne 'SELECT count(*) FROM bench.t'") == str(2 * ROWS)
 
 
 def mysql_on_volume(pair: Pair) -> None:
     both(lambda node: pair.run(node, "echo mysql-native-password=on >>/opt/mysql/my.cnf"))
-    compare(pair, "mysql-server", "/opt/mysql/bin/mysql --no-defaults -S /run/mysql-server/mysqld.sock", "--volume /dev/vdb")
+    keeps_rows(pair, "mysql-server", "/opt/mysql/bin/mysql --no-defaults -S /run/mysql-server/mysqld.sock", "--volume /dev/vdb")
 
 
-def compare_mariadb(pair: Pair, arguments: str) -> None:
+def mariadb_keeps_rows(pair: Pair, arguments: str) -> None:
     both(lambda node: pair.run(node, r"printf '[mysqld]\nbind-address=0.0.0.0\nskip-name-resolve\n' >/etc/mysql/mariadb.conf.d/60-bench.cnf"))
-    compare(pair, "mariadb", "mariadb", arguments)
+    keeps_rows(pair, "mariadb", "mariadb", arguments)
 
 
 def mariadb_on_volume(pair: Pair) -> None:
-    compare_mariadb(pair, "--volume /dev/vdb")
+    mariadb_keeps_rows(pair, "--volume /dev/vdb")
 
 
 def mariadb_with_driver(pair: Pair) -> None:
     """The uploads are on a volume beside the driver."""
-    compare_mariadb(pair, "--database mariadb --volume /dev/vdb --on-volume /srv/shop/uploads")
+    mariadb_keeps_rows(pair, "--database mariadb --volume /dev/vdb --on-volume /srv/shop/uploads")

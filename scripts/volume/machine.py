@@ -9,6 +9,7 @@ import re
 import shutil
 import socket
 import subprocess
+import sys
 import time
 import uuid
 from collections.abc import Iterator
@@ -36,8 +37,9 @@ def accelerator() -> str:
 
 
 class Machine:
-    def __init__(self, namespace: Namespace, name: str, host: int) -> None:
+    def __init__(self, namespace: Namespace, name: str, host: int, delays_flushes: bool) -> None:
         self.namespace, self.directory, self.name, self.host = namespace, namespace.directory, name, host
+        self.delays_flushes = delays_flushes
         self.mac = f"52:54:00:00:00:{host}"
         self.disks = [self.directory / f"{name}.{disk}" for disk in ("vda", "vdb", "vdc")]
 
@@ -53,6 +55,22 @@ class Machine:
     def is_on(self) -> bool:
         return bool(self.namespace.find(self.name))
 
+    def set_flush_delay(self, seconds: float) -> None:
+        """Sets how long a flush of /dev/vdb takes until the next power cut, in a machine that delays flushes."""
+        new = self.directory / f"{self.name}.vdb.delay.new"
+        new.write_text(str(seconds))
+        new.rename(new.with_suffix(""))
+
+    def _serve_slow_disk(self) -> str:
+        """Returns QEMU's options for the disk."""
+        image = f"{self.name}.{VOLUME_DISK}"
+        listener = self.directory / f"{image}.nbd"
+        listener.unlink(missing_ok=True)
+        self.set_flush_delay(0)
+        self.namespace.start(f"{self.name}-disk", sys.executable, HERE / "slow_disk.py", image, listener.name, f"{image}.delay")
+        wait_for(f"the disk of {self.name}; see {self.name}-disk.log", listener.exists, 30)
+        return f"file=nbd:unix:{listener.name},cache=writeback"
+
     def start(self, *extra: str) -> None:
         """Starts QEMU with its processor stopped."""
         name = self.name
@@ -64,7 +82,9 @@ class Machine:
             -virtfs local,path=transfer,mount_tag=transfer,security_model=none,readonly=on
             -device virtio-rng-pci -device virtio-serial-pci,max_ports={PORTS + 1}"""
         for disk, kind in ("vda", "qcow2"), ("vdb", "raw"), ("vdc", "raw"):
-            options += f" -drive file={name}.{disk},id={disk},format={kind},if=none,cache=unsafe,discard=unmap"
+            is_slow = self.delays_flushes and disk == VOLUME_DISK
+            source = self._serve_slow_disk() if is_slow else f"file={name}.{disk},cache=unsafe"
+            options += f" -drive {source},id={disk},format={kind},if=none,discard=unmap"
             options += f" -device virtio-blk-pci,drive={disk},serial={name}-{disk}"
         for port in range(PORTS):
             options += f" -chardev socket,id=port{port},path={name}.port{port},server=on,wait=off -device virtserialport,chardev=port{port}"
