@@ -1,5 +1,6 @@
 //! Keeps other accounts from using root's rights, through a file or link that the inventory follows.
 
+use std::collections::BTreeMap;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -67,6 +68,18 @@ impl Author {
         self == Author::Root || self == Author::Account(file.uid()) || file.mode() & of_others != 0
     }
 
+    fn can_pass_to(self, real: &Path) -> Result<bool, FileError> {
+        if self == Author::Root {
+            return Ok(true);
+        }
+        for directory in real.ancestors().skip(1) {
+            if !files::metadata(directory)?.is_some_and(|it| self.has_right(&it, OTHERS_SEARCH)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Resolves a path. Returns `None` if it is absent, or leads through a directory that is closed to its author.
     pub fn reach(self, path: &Path) -> Result<Option<ReachedPath>, FileError> {
         let PathWalk {
@@ -79,10 +92,8 @@ impl Author {
             .into_iter()
             .map(Author::of_user)
             .fold(self, Author::or);
-        for directory in real.ancestors().skip(1) {
-            if !files::metadata(directory)?.is_some_and(|it| author.has_right(&it, OTHERS_SEARCH)) {
-                return Ok(None);
-            }
+        if !author.can_pass_to(&real)? {
+            return Ok(None);
         }
         Ok(files::symlink_metadata(&real)?.map(|found| ReachedPath {
             real,
@@ -92,20 +103,29 @@ impl Author {
     }
 }
 
-/// Returns the number of components of the first directory above `path` that not everybody may list.
-pub(super) fn private_depth(path: &Path) -> Option<usize> {
-    let mut directory = PathBuf::new();
-    for (index, name) in path.parent()?.components().enumerate() {
-        directory.push(name);
-        // A symbolic link can lead below a private directory.
-        let is_open = matches!(Readers::of(&directory), Ok(Readers::Everyone));
-        if !is_open
-            || !directory
-                .metadata()
-                .is_ok_and(|it| Author::Anybody.can_read(&it))
-        {
-            return Some(index + 1);
+/// Whether everybody may list each directory that was examined. Most items share their directories.
+#[derive(Debug, Default)]
+pub(super) struct OpenDirectories(BTreeMap<PathBuf, bool>);
+
+impl OpenDirectories {
+    /// Returns the number of components of the first directory above `path` that not everybody may list.
+    pub fn private_depth(&mut self, path: &Path) -> Option<usize> {
+        let mut directory = PathBuf::new();
+        for (index, name) in path.parent()?.components().enumerate() {
+            directory.push(name);
+            let known = self.0.entry(directory.clone());
+            if !*known.or_insert_with(|| is_open(&directory)) {
+                return Some(index + 1);
+            }
         }
+        None
     }
-    None
+}
+
+fn is_open(directory: &Path) -> bool {
+    // A symbolic link can lead below a private directory.
+    matches!(Readers::of(directory), Ok(Readers::Everyone))
+        && directory
+            .metadata()
+            .is_ok_and(|it| Author::Anybody.can_read(&it))
 }

@@ -1,6 +1,6 @@
 //! Takes the inventory of one service on the active node.
 
-use super::author::{Author, ReachedPath, private_depth};
+use super::author::{Author, ReachedPath};
 use super::backends::{BACKENDS_MAX, HostNames};
 use super::config_files::{self, FILE_BYTES_MAX};
 use super::machine::{MachineView, StateError, metadata};
@@ -217,11 +217,8 @@ impl Collector<'_, '_> {
         for directory in config_files::local_modules(&names)? {
             self.add(ItemKey::Listing(directory), Need::Unsure);
         }
-        self.enqueue(
-            config_files::named_after(&names)?,
-            Origin::Listed,
-            Author::Root,
-        );
+        let named = config_files::named_after(self.machine.etc_entries()?, &names);
+        self.enqueue(named, Origin::Listed, Author::Root);
         owners?;
         Ok(())
     }
@@ -322,7 +319,10 @@ impl Collector<'_, '_> {
 
     fn follow_text(&mut self, file: &Path, text: &str, author: Author) {
         let named = config_files::named_paths(text);
-        if matches!(Readers::of(file), Ok(Readers::Everyone)) && author == Author::Root {
+        if author == Author::Root
+            && !named.is_empty()
+            && matches!(Readers::of(file), Ok(Readers::Everyone))
+        {
             self.published.extend(named.iter().cloned());
         }
         self.enqueue(named, Origin::Named, author);
@@ -484,12 +484,14 @@ impl Collector<'_, '_> {
         Ok(())
     }
 
-    fn private_depth(&self, key: &ItemKey) -> Option<usize> {
-        private_depth(key.file().filter(|path| !self.published.contains(*path))?)
+    fn private_depth(&mut self, key: &ItemKey) -> Option<usize> {
+        let path = key.file().filter(|path| !self.published.contains(*path))?;
+        self.machine.directories.private_depth(path)
     }
 
     fn add_gap(&mut self, key: &ItemKey) {
-        self.gaps.push(key.public_name(self.private_depth(key)));
+        let depth = self.private_depth(key);
+        self.gaps.push(key.public_name(depth));
     }
 
     fn finish(mut self, follows_script: bool) -> ServiceInventory {

@@ -1,6 +1,5 @@
 //! Answers *same*, *different* or *missing* on a standby for each item of a service's inventory.
 
-use super::author::private_depth;
 use super::machine::{MachineView, StateError};
 use super::mounts::{has_files, is_network_state, is_on_demand};
 use std::path::Path;
@@ -84,7 +83,8 @@ pub(super) fn service(
 
     for (link, target) in &inventory.links {
         if !leads_to(link, target) {
-            let name = ItemKey::Path(link.clone()).public_name(private_depth(link));
+            let depth = machine.directories.private_depth(link);
+            let name = ItemKey::Path(link.clone()).public_name(depth);
             comparison
                 .missing
                 .push(format!("{name} as the same symbolic link"));

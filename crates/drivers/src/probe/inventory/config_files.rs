@@ -34,16 +34,20 @@ const STEM_MIN: usize = 3;
 /// Names in /etc that belong to the machine, although a service may run a program of that name.
 const MACHINE_STEMS: [&str; 4] = ["bash", "profile", "systemd", "systole"];
 
-/// Returns the entries of /etc and /etc/default that are named after a program, package or unit, such as
+/// Lists /etc and /etc/default.
+pub(super) fn etc_entries() -> Result<Vec<PathBuf>, FileError> {
+    Ok([entries("/etc".as_ref())?, entries("/etc/default".as_ref())?].concat())
+}
+
+/// Returns those of the [`etc_entries`] that are named after a program, package or unit, such as
 /// /etc/bind for `bind9`, and /etc/dnsmasq.conf for `dnsmasq`.
-pub(super) fn named_after(names: &BTreeSet<String>) -> Result<Vec<PathBuf>, FileError> {
-    let mut found = [entries("/etc".as_ref())?, entries("/etc/default".as_ref())?].concat();
-    found.retain(|path| {
+pub(super) fn named_after(entries: &[PathBuf], names: &BTreeSet<String>) -> Vec<PathBuf> {
+    let found = entries.iter().filter(|path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let stem = name.split('.').next().unwrap_or_default();
         !MACHINE_STEMS.contains(&stem) && names.iter().any(|name| begins_with_word(name, stem))
     });
-    Ok(found)
+    found.cloned().collect()
 }
 
 /// Returns the directories in which an administrator installs modules for these interpreters, such as

@@ -1,6 +1,6 @@
 //! Describes items as they are on this machine. Everything here blocks.
 
-use super::author::Author;
+use super::author::{Author, OpenDirectories};
 use super::backends::HostNames;
 use super::config_files;
 use super::mounts::{MountTable, mount_state};
@@ -12,7 +12,7 @@ use std::fs::Metadata;
 use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use systole_io::files::{self, FileError};
 use systole_observer::inventory::item::ItemKey;
 
@@ -29,6 +29,8 @@ pub(super) enum StateError {
 #[derive(Debug)]
 pub(super) struct MachineView<'a> {
     pub packages: &'a mut PackageCache,
+    pub directories: OpenDirectories,
+    etc_entries: Option<Vec<PathBuf>>,
     mounts: Option<MountTable>,
     users: Option<BTreeMap<u32, String>>,
     groups: Option<BTreeMap<u32, String>>,
@@ -39,6 +41,8 @@ impl<'a> MachineView<'a> {
     pub fn new(packages: &'a mut PackageCache) -> MachineView<'a> {
         MachineView {
             packages,
+            directories: OpenDirectories::default(),
+            etc_entries: None,
             mounts: None,
             users: None,
             groups: None,
@@ -71,6 +75,13 @@ impl<'a> MachineView<'a> {
                 Ok(Some(version.unwrap_or_default().to_owned()))
             }
         }
+    }
+
+    /// Returns the entries of /etc and /etc/default as they were at the first call.
+    pub fn etc_entries(&mut self) -> Result<&[PathBuf], FileError> {
+        let known = self.etc_entries.take();
+        let entries = known.map_or_else(config_files::etc_entries, Ok)?;
+        Ok(self.etc_entries.insert(entries))
     }
 
     /// Returns the mounts as they were at the first call.
