@@ -1,8 +1,10 @@
 //! Finds out whether clients would miss a service, and whether they do.
 
 use crate::runner::GroupRunner;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use systole_drivers::probe::profile::learn_profile;
 use systole_drivers::services::agent::ServiceAgent;
@@ -10,11 +12,14 @@ use systole_drivers::services::ports::EPHEMERAL;
 use systole_host::machine::listening;
 use systole_host::machine::processes::{ProcessStat, system_units};
 use systole_supervisor::groups::Clients;
-use tokio::time::sleep;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 
 /// The time that a service gets to open its sockets. Later looks find those of a slower one.
 const FIRST_PAUSE: Duration = Duration::from_secs(3);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// Units that ask within this time share one search, which reads every process of the machine.
+const GATHER_TIME: Duration = Duration::from_millis(500);
 /// The containers of these programs listen outside their unit.
 const CONTAINER_CLIENTS: [&str; 5] = ["docker", "docker-compose", "podman", "conmon", "nerdctl"];
 
@@ -44,40 +49,78 @@ async fn observe(agent: &ServiceAgent) -> Clients {
     let Some(unit) = agent.unit().map(str::to_owned) else {
         return Clients::Unknown;
     };
-    match tokio::task::spawn_blocking(move || of_unit(&unit)).await {
-        Ok(Ok(clients)) => clients,
-        Ok(Err(_)) | Err(_) => Clients::Unknown,
+
+    let (reply, mut answer) = oneshot::channel();
+    questions().push(UnitQuestion { unit, reply });
+    if let Ok(answered) = timeout(GATHER_TIME, &mut answer).await {
+        return answered.unwrap_or(Clients::Unknown);
+    }
+    let gathered = std::mem::take(&mut *questions());
+    if !gathered.is_empty() {
+        tokio::task::spawn_blocking(move || answer_all(gathered));
+    }
+    answer.await.unwrap_or(Clients::Unknown)
+}
+
+/// Whether a unit listens for clients.
+struct UnitQuestion {
+    unit: String,
+    reply: oneshot::Sender<Clients>,
+}
+
+/// Returns the questions that await the next search of this machine's processes.
+fn questions() -> MutexGuard<'static, Vec<UnitQuestion>> {
+    static QUESTIONS: Mutex<Vec<UnitQuestion>> = Mutex::new(Vec::new());
+    QUESTIONS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn answer_all(questions: Vec<UnitQuestion>) {
+    let sockets = listening_sockets();
+    let processes = processes_by_unit();
+    for UnitQuestion { unit, reply } in questions {
+        let clients = match (&sockets, processes.get(&unit)) {
+            (Ok(sockets), Some(pids)) => of_processes(pids, sockets).unwrap_or(Clients::Unknown),
+            (Err(_), _) | (_, None) => Clients::Unknown,
+        };
+        // The service's monitor may have ended.
+        let _ = reply.send(clients);
     }
 }
 
-fn of_unit(unit: &str) -> io::Result<Clients> {
+fn listening_sockets() -> io::Result<Vec<String>> {
     let udp = listening::udp_listeners().filter(|(at, _)| at.port() < EPHEMERAL);
     let mut inodes = listening::unix_listeners()?;
     inodes.extend(listening::listeners().chain(udp).map(|(_, inode)| inode));
-    let sockets: Vec<_> = inodes
+    Ok(inodes
         .iter()
         .map(|inode| format!("socket:[{inode}]"))
-        .collect();
-    let own_network = std::fs::read_link("/proc/thread-self/ns/net")?;
+        .collect())
+}
 
-    let mut clients = Clients::Unknown;
+fn processes_by_unit() -> BTreeMap<String, BTreeSet<i32>> {
+    let mut processes = BTreeMap::<String, BTreeSet<i32>>::new();
     for ProcessStat { pid, .. } in ProcessStat::all() {
         // Any process may have exited meanwhile.
         let Ok(cgroup) = std::fs::read_to_string(format!("/proc/{pid}/cgroup")) else {
             continue;
         };
-        if !system_units(&cgroup).contains(&unit) {
-            continue;
+        for unit in system_units(&cgroup) {
+            processes.entry(unit.to_owned()).or_default().insert(pid);
         }
+    }
+    processes
+}
 
+fn of_processes(pids: &BTreeSet<i32>, sockets: &[String]) -> io::Result<Clients> {
+    let own_network = std::fs::read_link("/proc/thread-self/ns/net")?;
+    for &pid in pids {
         let name = std::fs::read_to_string(format!("/proc/{pid}/comm"))?;
         let network = std::fs::read_link(format!("/proc/{pid}/ns/net"))?;
         let may_listen_elsewhere =
             network != own_network || CONTAINER_CLIENTS.contains(&name.trim());
-        if may_listen_elsewhere || listening::has(pid, &sockets) {
+        if may_listen_elsewhere || listening::has(pid, sockets) {
             return Ok(Clients::Some);
         }
-        clients = Clients::None;
     }
-    Ok(clients)
+    Ok(Clients::None)
 }
