@@ -53,9 +53,7 @@ pub fn recent(instance: &MariaInstance, primary: Option<&mut MariaPeer>) -> Vec<
 }
 
 /// Finds a certificate or key that the server could not read, and without which it does not start.
-fn unreadable_tls_file(instance: &MariaInstance) -> Option<MariaFinding> {
-    // Options that cannot be read have their own finding.
-    let options = ServerOptions::read().ok()?;
+fn unreadable_tls_file(instance: &MariaInstance, options: &ServerOptions) -> Option<MariaFinding> {
     let paths = ["ssl_cert", "ssl_key", "ssl_ca"]
         .into_iter()
         .filter_map(|name| options.get(name));
@@ -76,11 +74,15 @@ fn unreadable_tls_file(instance: &MariaInstance) -> Option<MariaFinding> {
 
 /// Returns why the server would not start, whatever its data.
 pub fn start_obstacle(instance: &MariaInstance) -> Option<MariaFinding> {
-    unreadable_tls_file(instance).or_else(syntax)
+    // Options that cannot be read have their own finding.
+    let options = ServerOptions::read().ok();
+    let unreadable = options.and_then(|options| unreadable_tls_file(instance, &options));
+    unreadable.or_else(|| syntax(&mut None))
 }
 
-/// Lets the server's program check its options, away from the real data.
-fn syntax() -> Option<MariaFinding> {
+/// Lets the server's program check its options, away from the real data. Sets `version` if the program
+/// gets as far as printing it.
+fn syntax(version: &mut Option<ServerVersion>) -> Option<MariaFinding> {
     let mut cause = None;
     let scratch = runtime_file("syntax");
     if let Err(error) = files::create_directory(&scratch) {
@@ -99,6 +101,9 @@ fn syntax() -> Option<MariaFinding> {
         .arg(scratch)
         .each_line(|line| {
             cause = cause.take().or_else(|| server::first_error(line));
+            if version.is_none() && line.starts_with("mariadbd  Ver ") {
+                *version = line.parse().ok();
+            }
         });
 
     Some(match result.err()? {
@@ -111,14 +116,19 @@ fn syntax() -> Option<MariaFinding> {
 
 /// Checks what the next start would use. It needs no server, and also works before setup.
 pub fn configuration(instance: &MariaInstance) -> Vec<MariaFinding> {
-    let (options, version) = match ServerOptions::read()
-        .and_then(|options| Ok((options, ServerVersion::installed()?)))
-    {
-        Ok(both) => both,
-        Err(error) => return vec![MariaFinding::InvalidConfiguration(error.to_string())],
-    };
+    review_configuration(instance)
+        .unwrap_or_else(|error| vec![MariaFinding::InvalidConfiguration(error.to_string())])
+}
+
+fn review_configuration(instance: &MariaInstance) -> Result<Vec<MariaFinding>> {
+    let options = ServerOptions::read()?;
+    let mut printed_version = None;
+    let syntax_error = syntax(&mut printed_version);
+    let version = printed_version.map_or_else(ServerVersion::installed, Ok)?;
+
     let mut findings = options.unsupported();
-    findings.extend(version.review().or_else(|| start_obstacle(instance)));
+    let obstacle = || unreadable_tls_file(instance, &options).or(syntax_error);
+    findings.extend(version.review().or_else(obstacle));
     if settings::is_set_up() {
         findings.extend(options.overriding());
         findings.extend(
@@ -128,7 +138,7 @@ pub fn configuration(instance: &MariaInstance) -> Vec<MariaFinding> {
         findings
             .extend((!Path::new(DROP_IN).exists()).then(|| MariaFinding::Outdated(DROP_IN.into())));
     }
-    findings
+    Ok(findings)
 }
 
 /// Lists the user's tables that are not InnoDB.
