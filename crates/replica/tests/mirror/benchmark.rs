@@ -10,6 +10,9 @@ const FILES_PER_DIRECTORY: u32 = 20;
 const IDLE: Duration = Duration::from_secs(30);
 /// The shortest time between two full passes, in seconds.
 const FULL_PASS_INTERVAL: f64 = 900.0;
+/// Full passes take at most one part in this many of the time.
+const FULL_PASS_SHARE: f64 = 300.0;
+const UPLOAD_BYTES: usize = 100_000;
 
 /// Sums a value from a file in `/proc` over all processes of a machine, including ssh and sshd.
 fn total(machine: &Machine, file: &str, value: impl Fn(&str) -> Option<f64>) -> f64 {
@@ -53,11 +56,21 @@ fn cost(pair: [&Machine; 2], work: impl FnOnce()) -> (f64, [f64; 2]) {
     )
 }
 
-fn lag(alpha: &Machine, beta: &Machine, round: u64) -> Duration {
-    std::thread::sleep(Duration::from_millis(round * 50));
-    let (path, started) = (format!("/var/www/0/0/upload{round}"), Instant::now());
-    fs::write(alpha.path(&path), [1; 100_000]).unwrap();
-    while !fs::exists(beta.path(&path)).unwrap() {
+/// Runs `setup`, which can take longer than a script may, and calls `sample` meanwhile.
+fn set_up(machine: &Machine, mut sample: impl FnMut()) {
+    machine.sh("(set +e; m setup; echo $? >/tmp/status) &>/tmp/setup &");
+    while !fs::exists(machine.path("/tmp/status")).unwrap() {
+        sample();
+        std::thread::sleep(Duration::from_millis(250));
+    }
+    machine.sh("cat /tmp/setup; grep -x 0 /tmp/status");
+}
+
+/// Creates or replaces a file, and returns the time until the standby has it.
+fn upload(alpha: &Machine, beta: &Machine, name: &str) -> Duration {
+    let (path, started) = (format!("/var/www/0/0/{name}"), Instant::now());
+    fs::write(alpha.path(&path), [2; UPLOAD_BYTES]).unwrap();
+    while !fs::metadata(beta.path(&path)).is_ok_and(|copy| copy.len() == UPLOAD_BYTES as u64) {
         assert!(
             started.elapsed() < Duration::from_secs(120),
             "{}",
@@ -87,30 +100,47 @@ fn measure(files: u32) -> (Duration, f64) {
             .unwrap()
         });
     }
-    alpha.change("m setup; m start");
-    let (first_copy, _) = cost(pair, || {
-        beta.sh("(set +e; m setup; echo $? >/tmp/status) &>/tmp/setup &");
-        while !fs::exists(beta.path("/tmp/status")).unwrap() {
-            std::thread::sleep(Duration::from_millis(100));
-        }
+    set_up(&alpha, || {});
+    alpha.change("m start");
+    let mut peak_memory = [0.0_f64; 2];
+    let (first_copy, copy_cost) = cost(pair, || {
+        set_up(&beta, || {
+            peak_memory = [0, 1].map(|index| peak_memory[index].max(megabytes(pair[index])));
+        });
     });
-    beta.sh("cat /tmp/setup; grep -x 0 /tmp/status");
     let (full_pass, full_cost) = cost(pair, || {
         beta.run();
         beta.is_fine();
     });
-    let mut lags: Vec<_> = (0..20).map(|round| lag(&alpha, &beta, round)).collect();
+    // Work that a full pass has put off would delay this change, which may be in a final pass.
+    let (_, first_change_cost) = cost(pair, || {
+        upload(&alpha, &beta, "picture-0-1024x768.jpg");
+    });
+    let mut lags = Vec::new();
+    let (_, uploads_cost) = cost(pair, || {
+        for round in 0..20 {
+            std::thread::sleep(Duration::from_millis(round * 50));
+            lags.push(upload(&alpha, &beta, &format!("upload{round}")));
+        }
+    });
     lags.sort();
     let (idle, idle_cost) = cost(pair, || std::thread::sleep(IDLE));
-    let percent = [0, 1]
-        .map(|index| 100.0 * (idle_cost[index] / idle + full_cost[index] / FULL_PASS_INTERVAL));
+    let between_passes = idle_cost.map(|seconds| 100.0 * seconds / idle);
+    let interval = FULL_PASS_INTERVAL.max(full_pass * FULL_PASS_SHARE);
+    let percent = [0, 1].map(|index| between_passes[index] + 100.0 * full_cost[index] / interval);
+
     println!("{files} files; pairs are [active, standby]");
     println!(
-        "  first copy {first_copy:.1} s; full pass {full_pass:.1} s, processor {full_cost:.1?} s"
+        "  first copy {first_copy:.1} s, processor {copy_cost:.1?} s, peak memory {peak_memory:.0?} MB"
     );
-    println!("  lag: median {:.1?}, longest {:.1?}", lags[10], lags[19]);
+    println!("  full pass {full_pass:.1} s, processor {full_cost:.1?} s");
+    println!("  first change after it: processor {first_change_cost:.2?} s");
     println!(
-        "  idle, with full passes: {percent:.2?} % of a core; memory {:.0?} MB",
+        "  lag: median {:.1?}, longest {:.1?}; processor for all uploads {uploads_cost:.2?} s",
+        lags[10], lags[19]
+    );
+    println!(
+        "  idle {between_passes:.2?} % of a core, with full passes {percent:.2?} %; memory {:.0?} MB",
         pair.map(megabytes)
     );
     println!(
