@@ -15,7 +15,7 @@ use crate::task::{Locked, Task};
 use crate::tick;
 use batch::ProbeBatches;
 use segment::{ROUNDS, SegmentProbe};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -57,6 +57,30 @@ impl AddressProbeResult {
     }
 }
 
+/// When the rounds of a probe end. The core has planned the probe to end just before the peer is
+/// declared dead, so the delays of timers must not add up.
+#[derive(Debug, Clone, Copy)]
+struct RoundSchedule {
+    begun: Instant,
+    round: Duration,
+}
+
+impl RoundSchedule {
+    fn begin(span: Duration) -> RoundSchedule {
+        RoundSchedule {
+            begun: tick::now(),
+            round: span / ROUNDS,
+        }
+    }
+
+    /// Returns the end of a round whose requests have just been sent. However late they were, the
+    /// replies get half a round.
+    fn end_of(self, round: u32) -> Instant {
+        let planned = self.begun + self.round * (round + 1);
+        planned.max(tick::now() + self.round / 2)
+    }
+}
+
 /// The sockets of an unanswered ARP probe, and the task that closes them. Two nodes may probe for
 /// the same addresses and miss each other's requests, so each keeps listening until it starts the
 /// group, and the later node gives way.
@@ -85,9 +109,15 @@ impl AddressProber {
     /// Probes up to three times within `span`. A reply adds one round to test for proxy ARP, which
     /// never delays a failover.
     pub async fn probe(&self, specs: &[AddressSpec], span: Duration) -> AddressProbeResult {
+        let schedule = RoundSchedule::begin(span);
         let probed = async {
             let mut all = self.open(specs)?;
-            let probed = self.run_rounds(&mut all, span).await?;
+            let needed: Vec<_> = all.iter().filter_map(SegmentProbe::needed).collect();
+            if self.has_other_groups(specs) {
+                FrameReservation::gather(&needed).await;
+            }
+
+            let probed = self.run_rounds(&mut all, schedule).await?;
             if let (AddressProbeResult::Silent, Some(first)) = (&probed, specs.first()) {
                 self.keep_listening(first.ip, all);
             }
@@ -158,14 +188,17 @@ impl AddressProber {
             .collect()
     }
 
+    /// Returns whether other groups may be probed at the same time, and share the rate limit.
+    fn has_other_groups(&self, specs: &[AddressSpec]) -> bool {
+        let own: BTreeSet<IpAddr> = specs.iter().map(|spec| spec.ip).collect();
+        own != *self.services.current()
+    }
+
     async fn run_rounds(
         &self,
         all: &mut [SegmentProbe],
-        span: Duration,
+        schedule: RoundSchedule,
     ) -> Result<AddressProbeResult, AddressProbeError> {
-        let needed: Vec<FrameReservation> = all.iter().filter_map(SegmentProbe::needed).collect();
-        FrameReservation::gather(&needed).await;
-
         for round in 0..=ROUNDS {
             let answered = all.iter().any(|probe| probe.holder.is_some());
             if round == ROUNDS && !answered {
@@ -175,7 +208,7 @@ impl AddressProber {
             for probe in all.iter_mut() {
                 probe.send_round(round)?;
             }
-            tokio::time::sleep(span / ROUNDS).await;
+            tokio::time::sleep_until(schedule.end_of(round).into()).await;
             for probe in all.iter_mut() {
                 probe.listen()?;
             }

@@ -55,6 +55,33 @@ fn silence_and_an_answer_are_told_apart_for_both_families() {
     });
 }
 
+#[test]
+fn unanswered_probe_ends_on_time() {
+    in_private_network(|| async {
+        veth_pair();
+        let _time = VirtualTime::start();
+        let specs = [spec("10.9.0.50/24/left")];
+        let alone = vec![specs[0].ip];
+        let with_another_group = vec![specs[0].ip, [10, 9, 0, 51].into()];
+        // The shorter span leaves no time to wait for other groups. Timers count whole milliseconds.
+        for (services, span_ms) in [(alone, 7), (with_another_group, 25)] {
+            rest().await;
+            let probes = AddressProber::new(ServiceAddresses::new(services));
+            let span = Duration::from_millis(span_ms);
+            let begun = tick::now();
+            assert_eq!(probes.probe(&specs, span).await, AddressProbeResult::Silent);
+            assert_eq!(tick::now() - begun, span);
+        }
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn round_after_a_stall_still_waits_for_replies() {
+    let schedule = RoundSchedule::begin(SPAN);
+    tokio::time::advance(SPAN * 2).await;
+    assert_eq!(schedule.end_of(1) - tick::now(), SPAN / 6);
+}
+
 /// Drops ARP requests without a sender address, as port security and ARP-suppressing bridges do.
 pub const DROP_UNNAMED: &str = "nft 'add table netdev port; \
     add chain netdev port in { type filter hook ingress device right priority 0; }; \
