@@ -60,7 +60,7 @@ fn audit_all(
     addresses: &mut HeldAddresses,
     standing: &impl Fn(GroupId) -> Option<GroupStanding>,
 ) {
-    let Ok(snapshot) = kernel::snapshot() else {
+    let Ok(snapshot) = kernel::recent() else {
         return;
     };
     let mut inspected = Vec::new();
