@@ -15,8 +15,11 @@ const SHORT: &[(&str, u32, u64)] = &[
     ("daemon-killed", 1, 28),
     ("service-killed", 3, 13),
     ("planned", 3, 7),
-    ("idle", 1, 13),
+    ("idle", 1, scenario::idle::SECONDS),
 ];
+/// The number of runs of a power failure with the fast timers. Its outage depends on when the last
+/// heartbeat was sent, by more than the products differ.
+const FAST_POWER_CUTS: u32 = 21;
 /// The estimated time to start both nodes and wait until they are healthy, in seconds.
 const START: u64 = 20;
 
@@ -29,6 +32,9 @@ pub struct PlannedCase {
     runs: u32,
     /// The estimated duration of one run.
     run_seconds: u64,
+    /// Whether the case takes turns with the others of its kind, one run at a time, so that a change
+    /// in the host's speed affects them alike.
+    pub alternates: bool,
 }
 
 impl PlannedCase {
@@ -39,7 +45,7 @@ impl PlannedCase {
     }
 
     /// Returns the sort key that groups cases into stages. Cases that must run alone come first,
-    /// then the parallel ones of each timer profile.
+    /// then the idle ones, then the parallel ones of each timer profile.
     fn stage(&self) -> (Parallelism, Option<TimerProfile>) {
         let company = self.parallelism();
         (
@@ -136,6 +142,7 @@ pub fn plan(options: &FailoverOptions) -> Result<Vec<PlannedCase>> {
     plan.sort_by_key(|planned| {
         (
             planned.stage(),
+            planned.alternates,
             planned.stage().1.is_none().then_some(planned.setup),
         )
     });
@@ -178,12 +185,14 @@ fn short_case(
         profile,
         peer,
     };
+    let alternates = profile == TimerProfile::Fast && word == "power-cut";
     Some(PlannedCase {
         case,
         setup,
         scenario,
-        runs,
+        runs: if alternates { FAST_POWER_CUTS } else { runs },
         run_seconds,
+        alternates,
     })
 }
 
@@ -212,6 +221,7 @@ fn whole_case(
         scenario,
         runs,
         run_seconds,
+        alternates: false,
     })
 }
 
@@ -233,6 +243,7 @@ pub fn cores() -> usize {
 pub fn parallel_labs(company: Parallelism, profile: Option<TimerProfile>, cores: usize) -> usize {
     let labs = match (company, profile) {
         (Parallelism::Alone, _) => 1,
+        (Parallelism::Idle, _) => ProductKind::ALL.len(),
         // Run only one lab per core: a heartbeat that a busy core delays by 20 ms would unfairly
         // worsen the product's result.
         (Parallelism::Scripts, _) | (_, Some(TimerProfile::Fast)) => cores,
@@ -241,15 +252,15 @@ pub fn parallel_labs(company: Parallelism, profile: Option<TimerProfile>, cores:
     labs.clamp(1, ProductKind::ALL.len())
 }
 
-/// Takes the first waiting case that can reuse the worker's current set-up `own`, or else the first
-/// waiting case.
+/// Takes the first waiting case that can reuse the worker's current set-up `own` and does not
+/// alternate, or else the first waiting case.
 pub fn next<'p>(
     waiting: &mut Vec<&'p PlannedCase>,
     own: Option<PairSetup>,
 ) -> Option<&'p PlannedCase> {
     let place = waiting
         .iter()
-        .position(|planned| Some(planned.setup) == own)
+        .position(|planned| Some(planned.setup) == own && !planned.alternates)
         .unwrap_or(0);
     (place < waiting.len()).then(|| waiting.remove(place))
 }
@@ -421,6 +432,20 @@ mod tests {
     }
 
     #[test]
+    fn power_failures_with_fast_timers_take_turns() {
+        let plan = plan(&options(true, &["fast", "power-cut"])).unwrap();
+        let mut waiting: Vec<&PlannedCase> = plan.iter().collect();
+        let first = next(&mut waiting, None).unwrap();
+        assert_eq!((first.runs, first.alternates), (21, true));
+        waiting.push(first);
+        let second = next(&mut waiting, Some(first.setup)).unwrap();
+        assert_eq!(
+            [first.setup.peer, second.setup.peer],
+            [ProductKind::SystoleWarm, ProductKind::Keepalived]
+        );
+    }
+
+    #[test]
     fn a_fast_profile_has_a_core_for_each_lab() {
         assert_eq!(
             [1, 2, 4, 64].map(|cores| parallel_labs(
@@ -505,13 +530,13 @@ mod tests {
     }
 
     #[test]
-    fn the_short_comparison_uses_one_link_and_is_estimated_at_nine_minutes_at_most() {
+    fn the_short_comparison_uses_one_link_and_is_estimated_at_a_quarter_of_an_hour_at_most() {
         let directory = tempfile::tempdir().unwrap();
         let results = ResultsFile::open(&directory.path().join("none.jsonl")).unwrap();
         let plan = plan(&options(true, &[])).unwrap();
         assert_eq!(plan.len(), 3 * 6 + 2 * 2);
         assert!(plan.iter().all(|planned| !planned.setup.serial));
         let minutes = minutes(&plan, &results, 2);
-        assert!(minutes <= 9, "{minutes} min");
+        assert!(minutes <= 15, "{minutes} min");
     }
 }

@@ -11,7 +11,7 @@ use systole_lab::PairSide;
 mod faults;
 mod flood;
 mod healing;
-mod idle;
+pub mod idle;
 mod loss;
 mod many;
 
@@ -34,6 +34,8 @@ type ScenarioAction = fn(&mut ProductPair, PairSide, ObservationLength) -> Resul
 pub enum Parallelism {
     /// Nothing may run in parallel, because the scenario measures milliseconds or processor time.
     Alone,
+    /// Other idle pairs may run in parallel. They hardly disturb each other, and meet the same host.
+    Idle,
     /// The other products may be measured in parallel, because the scenario mostly waits and
     /// measures counts or seconds.
     Others,
@@ -394,7 +396,15 @@ pub const ALL: &[BenchmarkScenario] = &[
         ONE_LINK,
         65,
     ),
-    timed(("idle", "idle", "cpu_percent"), idle::idle, DAEMON, 32),
+    BenchmarkScenario {
+        parallelism: Parallelism::Idle,
+        ..timed(
+            ("idle", "idle", "cpu_percent"),
+            idle::idle,
+            DAEMON,
+            idle::SECONDS,
+        )
+    },
     timed(
         ("flood", "10,000 bad frames a second", "cpu_percent"),
         flood::flood,

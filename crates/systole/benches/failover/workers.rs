@@ -125,11 +125,14 @@ impl<'a> Workers<'a> {
             {
                 fixture = None;
             }
-            let lacking = planned.missing_runs(self.progress().results);
-            for _ in 0..lacking {
-                if !self.one(planned, &mut fixture)? {
-                    // The run failed, so skip to the next case. The next invocation of the
-                    // benchmark retries this case.
+            // After a failed run, skip to the next case. The next invocation of the benchmark retries it.
+            while self.one(planned, &mut fixture)? {
+                let mut progress = self.progress();
+                if planned.missing_runs(progress.results) == 0 {
+                    break;
+                }
+                if planned.alternates {
+                    progress.waiting.push(planned);
                     break;
                 }
             }

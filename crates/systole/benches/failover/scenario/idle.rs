@@ -8,26 +8,29 @@ use systole_lab::PairSide;
 
 /// The clock tick in which /proc reports the processor time of exited children.
 const TICK_NS: u64 = 10_000_000;
+/// A pair is not idle at once: Systole watches it more closely for a minute after a start.
+const SETTLING: Duration = Duration::from_secs(70);
+/// Long enough to include the checks that run once a minute.
+const SPAN: Duration = Duration::from_secs(60);
+/// The duration of one run.
+pub const SECONDS: u64 = SETTLING.as_secs() + SPAN.as_secs();
 
 /// Measures the idle processor time, memory and traffic of the active node and of the standby.
 pub fn idle(
     fixture: &mut ProductPair,
     active_node: PairSide,
-    form: ObservationLength,
+    _form: ObservationLength,
 ) -> Result<Measurements> {
-    let span = Duration::from_secs(if form == ObservationLength::Whole {
-        30
-    } else {
-        10
-    });
     let machines = [("", active_node), ("standby_", active_node.other())];
     fixture.rest();
+    fixture.pair.idle(SETTLING)?;
+
     let mut before = Vec::new();
     for (_, who) in machines {
         before.push((busy(&fixture.pids(who)?), sent(fixture, who)?));
     }
     let at = Instant::now();
-    fixture.pair.idle(span)?;
+    fixture.pair.idle(SPAN)?;
     let mut values = Measurements::new();
     for ((prefix, who), (before, [packets, bytes])) in machines.into_iter().zip(before) {
         let pids = fixture.pids(who)?;
