@@ -17,7 +17,8 @@ if [ -n "${KEY:-}" ] && ! gpg --list-secret-keys -- "$KEY" >/dev/null; then
 fi
 
 program() { echo "$target/static/$1/release/systole"; }
-scripts/static.sh amd64,arm64,armhf build --release --package systole --package systoled --package systole-replica
+# Link-time optimisation takes minutes for each program, and makes the daemon, which locks its code in memory, much smaller.
+CARGO_PROFILE_RELEASE_LTO=fat scripts/static.sh amd64,arm64,armhf build --release --package systole --package systoled --package systole-replica
 scripts/licences.sh
 scripts/rust.sh xtask manual "$(program "$(dpkg --print-architecture)")"
 

@@ -29,6 +29,8 @@ for architecture in $architectures; do
         mv "$musl/new" "$musl/link"
     fi
     flags="'-Clinker=ld.lld', '-Clink-self-contained=yes', '-Ctarget-feature=+crt-static', '-Lnative=$musl/link'"
+    # A panic aborts, so nothing reads the unwind tables.
+    flags="$flags, '-Cforce-unwind-tables=no'"
     # Debian's unwinder reports corrupt unwind tables through two functions that only glibc has.
     flags="$flags, '-Clink-arg=--defsym=__vfprintf_chk=abort', '-Clink-arg=--defsym=__vsnprintf_chk=abort'"
     # A panic names a source file, not the directories of the machine that built it.
