@@ -7,6 +7,7 @@ mod chaos;
 mod compose;
 mod fault;
 pub mod fixture;
+mod idle;
 mod rented;
 pub mod server;
 mod twin;

@@ -96,6 +96,11 @@ impl Server {
             .unwrap();
     }
 
+    /// Returns the host's path of the control group that contains all its units.
+    pub fn cgroup(&self) -> &Path {
+        &self.machine().cgroup
+    }
+
     pub fn freeze(&self, frozen: bool) {
         std::fs::write(
             self.machine().cgroup.join("cgroup.freeze"),
