@@ -342,6 +342,12 @@ impl ServiceAgent {
         state
     }
 
+    /// Returns true if a cheap query shows that the service does not run. Otherwise only
+    /// [`status`](Self::status) can tell.
+    pub async fn is_plainly_inactive(&self) -> bool {
+        delegate!(self.kind, is_plainly_inactive().await)
+    }
+
     /// Whether the service's `status` action is known to be able to report "stopped". A script must
     /// have done so once.
     pub fn was_seen_stopped(&self) -> bool {

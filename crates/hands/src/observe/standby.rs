@@ -48,7 +48,7 @@ async fn stray_service(runner: &GroupRunner) -> Option<CheckOutcome> {
         .filter(|(_, agent)| can_stray(agent))
         .collect();
     for (at, agent) in candidates.into_iter().rev() {
-        if runner.is_for_other_group(at) {
+        if runner.is_for_other_group(at) || agent.is_plainly_inactive().await {
             continue;
         }
         // Bypass the group's lock, so that a failover never waits for this check.

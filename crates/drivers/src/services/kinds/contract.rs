@@ -84,6 +84,11 @@ pub(crate) trait ServiceKind {
 
     // Monitoring.
 
+    /// Returns true if a query that costs much less than `status` shows that the service does not run.
+    async fn is_plainly_inactive(&self) -> bool {
+        false
+    }
+
     /// Takes charge of a service that a start has found running.
     async fn adopt(&self, _owner: &impl ServiceOwner) {}
 

@@ -19,7 +19,7 @@ use crate::services::agent::{
 };
 use crate::task::{Locked, Stopwatch};
 pub use bus::SystemdBus;
-use bus::within;
+use bus::{UNIT, is_method_error, proxy, within};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_supervisor::monitoring::CrashRecord;
@@ -28,6 +28,7 @@ use systole_types::RetryLimit;
 use tokio::time::timeout;
 use tree::UnitTree;
 use watch::StateCallback;
+use zbus::OwnedObjectPath;
 
 /// The timeout of a query whose result is optional.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -84,6 +85,22 @@ impl SystemdUnit {
             Ok(whole) => whole.state(),
             Err(error) => AgentStatus::Unknown(error.to_string()),
         }
+    }
+
+    /// Returns true if the unit is known to be inactive. Unlike `status`, this does not make systemd
+    /// read the files of a unit that it has unloaded, as it does with most inactive ones.
+    async fn is_plainly_inactive(&self) -> bool {
+        let asked = async {
+            let manager = self.bus.manager().await?;
+            let path: OwnedObjectPath = match manager.call("GetUnit", &self.name).await {
+                Err(error) if is_method_error(&error, ".NoSuchUnit") => return Ok(true),
+                path => path?,
+            };
+            let unit = proxy(manager.connection(), path.as_str(), UNIT).await?;
+            let state: String = unit.get_property("ActiveState").await?;
+            Ok(matches!(state.as_str(), "inactive" | "failed"))
+        };
+        matches!(within(QUERY_TIMEOUT, asked).await, Ok(true))
     }
 
     /// Whether the unit starts at boot.

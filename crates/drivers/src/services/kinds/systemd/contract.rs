@@ -50,6 +50,10 @@ impl ServiceKind for SystemdUnit {
         Some(&self.name)
     }
 
+    async fn is_plainly_inactive(&self) -> bool {
+        SystemdUnit::is_plainly_inactive(self).await
+    }
+
     async fn watch(&self, timing: WatchTiming, owner: &impl ServiceOwner) -> String {
         let on_state = |state| owner.report_state(state);
         self.wait_for_exit(timing.limits.monitor, &on_state).await
