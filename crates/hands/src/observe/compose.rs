@@ -52,11 +52,13 @@ impl Readiness {
     async fn follow_project(&self, runner: &GroupRunner, project: &ComposeProject) {
         let mut events = project.events();
         loop {
-            // The group's checks repeat both steps, and report their errors.
-            if runner.manages_services() {
-                let _ = project.remove_restart_policies().await;
-            }
-            if let Ok(report) = project.observe().await
+            let observed = if runner.manages_services() {
+                project.observe_without_policies().await
+            } else {
+                project.observe().await
+            };
+            // The group's checks repeat this, and report its errors.
+            if let Ok(report) = observed
                 && project.role() == ProjectRole::Active
                 && runner.is_held()
             {

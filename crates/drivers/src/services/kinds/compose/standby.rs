@@ -131,7 +131,22 @@ impl ComposeProject {
 
     /// Describes the local containers. If they have changed, a check becomes due.
     pub async fn observe(&self) -> Result<ProjectReport> {
+        self.report_on(self.containers().await).await
+    }
+
+    /// Like `observe`, but first removes any restart policies. The group's checks repeat that, and
+    /// report its errors.
+    pub async fn observe_without_policies(&self) -> Result<ProjectReport> {
         let containers = self.containers().await;
+        let mut listed = containers.as_deref().unwrap_or_default().iter();
+        if !listed.any(|one| one.host_config.restart_policy.restarts()) {
+            return self.report_on(containers).await;
+        }
+        let _ = self.remove_restart_policies().await;
+        self.observe().await
+    }
+
+    async fn report_on(&self, containers: Result<Vec<Container>>) -> Result<ProjectReport> {
         self.note_changes(containers.as_deref().unwrap_or_default());
 
         let mut containers = containers?;
