@@ -23,9 +23,13 @@ from pair import Pair, log
 CLIENTS = (1, 8)
 WARM_UP_S = 2
 SINGLE = "single"
-# A server whose rate an emulated processor or the unslowed system disk decides says nothing about replication.
+# Beyond these shares, the processor or the quick system disk may have decided a rate.
 BUSY_DISK_MIN = 0.5
+BUSY_PROCESSOR_MAX = 0.75
 SYSTEM_FLUSHES_MAX = 0.25
+# On a busy host, the first copy can stall an emulated standby until DRBD drops it, and the setup then fails.
+PATIENT_DRBD = """(until grep -qs cs:Connected /proc/drbd; do sleep 2; done
+    drbdadm net-options --ko-count=0 --ping-timeout=300 systole-data) &>/tmp/patient.log &"""
 
 
 @dataclass
@@ -69,7 +73,10 @@ def set_up_single(pair: Pair, databases: list[Database]) -> None:
 def set_up_volume(pair: Pair, databases: list[Database]) -> None:
     pair.lab.install(pair.programs)
     directories = " ".join(f"--buffered {database.directory}" for database in databases)
-    pair.create(f"{start(pair, databases)} --volume /dev/vdb {directories}")
+    units = start(pair, databases)
+    both(lambda node: pair.run(node, PATIENT_DRBD))
+    pair.create(f"{units} --volume /dev/vdb {directories}")
+    both(lambda node: pair.run(node, "drbdadm adjust systole-data"))
 
 
 def set_up_drivers(pair: Pair, databases: list[Database]) -> None:
@@ -159,6 +166,8 @@ def doubts(figures: Figures, clients: int, flush_s: float) -> list[str]:
     if sum(load.disk for load in figures.loads) < BUSY_DISK_MIN:
         found.append("the disks were mostly idle")
     for node, load in zip(NODES, figures.loads):
+        if load.processor > BUSY_PROCESSOR_MAX:
+            found.append(f"the processor of {node} was nearly always busy; use an idle host, or raise --flush-ms")
         if load.system_flushes_per_s > SYSTEM_FLUSHES_MAX * sum(each.flushes_per_s for each in figures.loads):
             found.append(f"{node} often flushed its system disk, which is not slowed")
     return found
@@ -166,6 +175,7 @@ def doubts(figures: Figures, clients: int, flush_s: float) -> list[str]:
 
 def measure_method(pair: Pair, method: str, databases: list[Database], flush_s: float, seconds: float) -> dict[tuple[str, int], Figures]:
     enter_base(pair.lab)
+    both(lambda node: pair.run(node, "systemctl stop docker.socket docker containerd"))
     METHODS[method][1](pair, databases)
     both(lambda node: pair.run(node, "sync"))
     both(lambda node: pair.lab.machines[node].set_flush_delay(flush_s))
@@ -174,7 +184,7 @@ def measure_method(pair: Pair, method: str, databases: list[Database], flush_s: 
         for clients in CLIENTS:
             results[database.unit, clients] = figures = measure(pair.lab, database, clients, seconds)
             log(f"{database.title}, {method}, clients: {clients}, commits a second: {figures.commits_per_s:.1f}")
-            # A primary that has gone on alone is as fast as one server. The same pause would also have slowed the rate.
+            # A primary that has gone on alone is as fast as one server.
             if method != SINGLE and (not figures.loads[1].flushes_per_s or not pair.group("alpha")["copy"]["complete"]):
                 raise LabError(f"the standby has not kept up:\n{pair.status('alpha')}")
     return results
@@ -215,13 +225,18 @@ def main() -> int:
     databases = [database for name, database in DATABASES.items() if name in arguments.names] or list(DATABASES.values())
     flush_s = arguments.flush_ms / 1000
 
+    results, status = {}, 0
     with Lab(BUILT / "bench", delays_flushes=True) as lab, contextlib.redirect_stdout(sys.stderr):
         pair = Pair(lab, arguments.programs)
-        results = {method: measure_method(pair, method, databases, flush_s, arguments.seconds) for method in methods}
+        for method in methods:
+            try:
+                results[method] = measure_method(pair, method, databases, flush_s, arguments.seconds)
+            except LabError as error:
+                print(f"bench: {method} has failed: {error}")
+                status = 1
     print(f"A flush takes {arguments.flush_ms:g} ms. Two figures are those of the active node and the standby.\n")
     print(table(results, databases), flush=True)
 
-    status = 0
     for method, of_method in results.items():
         for (unit, clients), figures in of_method.items():
             for doubt in doubts(figures, clients, flush_s):

@@ -33,7 +33,9 @@ POSTGRESQL_SETUP = """set -e
     install -d -o postgres -g postgres /var/lib/postgresql /etc/postgresql
     systemd-tmpfiles --create postgresql-common.conf
     pg_createcluster $(ls /usr/lib/postgresql) main -o 'listen_addresses=*' -o jit=off -- --no-sync
-    echo 'host bench bench 192.168.1.0/24 trust' >>$(echo /etc/postgresql/*/main/pg_hba.conf)
+    cd /etc/postgresql/*/main
+    install -d -o postgres -g postgres conf.d; echo "include_dir = 'conf.d'" >>postgresql.conf
+    echo 'host bench bench 192.168.1.0/24 trust' >>pg_hba.conf
     systemctl daemon-reload"""
 POSTGRESQL_TABLE = "CREATE TABLE t (id serial PRIMARY KEY, at float8 DEFAULT date_part('epoch', clock_timestamp()))"
 
