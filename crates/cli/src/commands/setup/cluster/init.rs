@@ -177,6 +177,9 @@ impl InitArgs {
         let found = self
             .data
             .undecided(&self.services, &SiteFinder(Path::new("/")));
+        if let Some(advice) = found.advice() {
+            eprintln!("note: {advice}");
+        }
         if stdin().is_terminal() {
             return self.data.offer(found, ask);
         }

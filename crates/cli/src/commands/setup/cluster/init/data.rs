@@ -8,6 +8,9 @@ use clap::Args;
 use std::path::Path;
 
 const RENEWAL_TIMER: &str = "certbot.timer";
+/// The driver needs a synced binary log, and a volume does not. docs/benchmarks.md has the figures.
+const MARIADB_ADVICE: &str = "MariaDB commits faster on a volume than with its own replication. If it \
+    takes many writes and each node has a spare disk, list the service mariadb, and add: --volume DEVICE";
 
 /// What to replicate to the peer.
 #[derive(Debug, Clone, Default, Args)]
@@ -69,6 +72,11 @@ impl DataArgs {
             },
             ..DataArgs::default()
         }
+    }
+
+    /// Returns advice on how to replicate these data, which were found undecided.
+    pub fn advice(&self) -> Option<&'static str> {
+        (self.database == Some(DatabaseChoice::Mariadb)).then_some(MARIADB_ADVICE)
     }
 
     /// Asks whether to replicate the data that were `found`.
@@ -242,6 +250,23 @@ mod tests {
             group("nginx postgresql-replica mirror::/srv", &[]),
             "postgresql-replica mirror::/srv IP nginx"
         );
+    }
+
+    #[test]
+    fn a_volume_is_advised_only_for_an_undecided_mariadb() {
+        let root = tempfile::tempdir().unwrap();
+        let advice = |service: &str, database| {
+            let data = DataArgs {
+                database,
+                ..DataArgs::default()
+            };
+            data.undecided(&[service.to_owned()], &SiteFinder(root.path()))
+                .advice()
+        };
+        assert!(advice("mariadb", None).unwrap().contains("--volume"));
+        assert_eq!(advice("mariadb", Some(DatabaseChoice::Mariadb)), None);
+        assert_eq!(advice("mariadb-replica", None), None);
+        assert_eq!(advice("postgresql", None), None);
     }
 
     #[test]
