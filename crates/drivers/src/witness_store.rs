@@ -7,7 +7,6 @@
 pub mod bucket;
 mod challenge;
 pub mod etcd;
-pub mod helper;
 mod login;
 mod namespace;
 pub(crate) mod resolver;
@@ -416,7 +415,6 @@ pub fn serve(
     );
     if let StoreBackend::Shell(shell) = &mut store.backend {
         shell.back_off_after_refusals();
-        shell.use_helper();
     }
 
     let (sender, mut operations) = channel(1 + configuration.groups.len());

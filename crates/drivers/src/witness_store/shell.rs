@@ -1,8 +1,7 @@
 //! A witness directory accessed through a shell, locally or over SSH. A hung mount then blocks only
 //! that shell. The shell is kept between requests, because a login is too slow for a lease renewal.
-//! For a local directory, the daemon runs the [`helper`] in the shell's place.
 
-use super::{ALONE, KEPT, SequenceListing, StoreError, StoreOperation, digits, helper, is_digits};
+use super::{ALONE, KEPT, SequenceListing, StoreError, StoreOperation, digits, is_digits};
 use crate::lines;
 use crate::process::environment::PATH;
 use crate::process::{ProcessTree, isolated_command};
@@ -30,12 +29,10 @@ pub const NEEDS_SHELL: &str = "the account needs a shell and a writable home dir
 const LINE_MAX: usize = 4096;
 /// The line that the witness script prints once it is running. An SSH login may print anything
 /// before it.
-pub(super) const READY: &str = "ready";
+const READY: &str = "ready";
 /// The prefix of the line before `READY`, which names the directory. Earlier versions do not print
 /// it.
-pub(super) const DIRECTORY: &str = "systole-directory ";
-/// The response of a directory that has let one name be created twice.
-pub(super) const NOT_ATOMIC: &str = "twice";
+const DIRECTORY: &str = "systole-directory ";
 
 /// Returns the server script, in plain POSIX shell so that it runs on routers. It avoids `'` and
 /// `!`, so that any login shell passes it on, and `"`, which Dropbear cannot read in a forced
@@ -59,7 +56,7 @@ fn script(path: &str, make: bool) -> String {
          if e=$(mkdir $n 2>&1); then echo $word $text >$n/by; \
          elif test -d $n; then mkdir try.$word 2>/dev/null && rmdir try.$word; else echo $e; fi; \
          case $text in *{ALONE}) sync $n/by $n . 2>/dev/null || sync;; esac;; \
-         *) rm -rf try.$n; mkdir try.$n || exit; mkdir try.$n 2>/dev/null && echo {NOT_ATOMIC}; echo $word >try.$n/by; rm -rf try.$n; \
+         *) rm -rf try.$n; mkdir try.$n || exit; mkdir try.$n 2>/dev/null && echo twice; echo $word >try.$n/by; rm -rf try.$n; \
          set +f; set -- mark.$d; test -d $1 || mkdir mark.$word;; esac; \
          set +f; set -- mark.$d; mark=$1; set -- $row$d; set -f; while test $# -gt {KEPT}; do rm -rf $1 2>/dev/null; shift; done; \
          shift $(($# - 1)); text=; test -r $1/by && read -r text <$1/by; echo = $mark ${{1#$row}} $text);; esac; echo .; done"
@@ -141,7 +138,6 @@ impl Ssh {
 pub struct ShellStore {
     ssh: Option<Ssh>,
     path: String,
-    uses_helper: bool,
     /// The shell, while it waits for a request.
     idle: Option<ShellProcess>,
     /// The shell, while a response is outstanding.
@@ -173,7 +169,6 @@ impl ShellStore {
         ShellStore {
             ssh: None,
             path: path.to_owned(),
-            uses_helper: false,
             idle: None,
             busy: None,
             next_start: Instant::now(),
@@ -193,11 +188,6 @@ impl ShellStore {
     /// Pauses after each refused login. Commands do not, because they retry only after a repair.
     pub(super) fn back_off_after_refusals(&mut self) {
         self.refusal_pause = REFUSAL_PAUSE;
-    }
-
-    /// Serves a local directory with the [`helper`]. The executable must contain the daemon.
-    pub(super) fn use_helper(&mut self) {
-        self.uses_helper = self.ssh.is_none();
     }
 
     pub(super) fn has_old_script(&self) -> bool {
@@ -321,10 +311,6 @@ impl ShellStore {
     }
 
     fn start(&self) -> Result<ShellProcess, StoreError> {
-        if self.uses_helper {
-            return ShellProcess::spawn(&mut helper::command(&self.path));
-        }
-
         let mut command = isolated_command(if self.ssh.is_some() { "ssh" } else { "sh" });
         match &self.ssh {
             None => command.args(["-c", &script(&self.path, false)]),
@@ -429,7 +415,7 @@ impl ShellProcess {
 fn listing(line: &str) -> Result<SequenceListing, StoreError> {
     let found = match line.strip_prefix("= ") {
         Some(found) => found,
-        None if line == NOT_ATOMIC => return Err(StoreError::NotAtomic),
+        None if line == "twice" => return Err(StoreError::NotAtomic),
         None => {
             let hint = if line.contains("cd: ") {
                 "; is it mounted?"
