@@ -39,7 +39,7 @@ def large_disks(pair: Pair) -> None:
 FOLLOWERS: dict[Scenario, list[Scenario]] = {
     boot: [sites.start_host_site, large_disks],
     sites.start_host_site: [failures.host_pair, tasks.refusals, tasks.repeated_setup, tasks.added_to_running_pair, loads.file_soak]
-    + [tasks.failed_first_start, tasks.upgrade, own_resource.drbd_pair],
+    + [tasks.disconnected_setup, tasks.failed_first_start, tasks.upgrade, own_resource.drbd_pair],
     own_resource.drbd_pair: [*own_resource.SCENARIOS],
     failures.host_pair: [failures.power_cut, failures.hung_standby, failures.isolated_primary, failures.accepted_loss]
     + [failures.shutdown, failures.file_system_error, tasks.upkeep, tasks.new_directory]

@@ -161,6 +161,18 @@ def repeated_setup(pair: Pair) -> None:
     assert pair.run("beta", "cd /srv/shop/uploads; cmp early album/late && lsattr -Rl . | grep -c Synchronous") == "503"
 
 
+def disconnected_setup(pair: Pair) -> None:
+    """A connection that has dropped before the daemons run comes back when the setup is repeated."""
+    pair.type("alpha", f"systole init beta {ADDRESS} {sites.HOST_ARGUMENTS} {WITNESS}")
+    pair.type("beta", "systole join")
+    pair.set_up_replicas("systole replica setup")
+    pair.run("beta", "drbdadm disconnect systole-data")
+    pair.run("alpha", "echo late >/srv/shop/uploads/late")
+
+    both(lambda node: pair.run(node, "systole replica setup"))
+    wait_for("the resync", lambda: "UpToDate/UpToDate" in pair.run("beta", "cat /proc/drbd"), interval=2)
+
+
 def small_replacement(pair: Pair) -> None:
     """A standby that knows the volume's size refuses a smaller disk. Any other names that cause."""
     pair.run("beta", f"sed -i 's|device=/dev/vdb|&,beta=/dev/vdc|' {HARESOURCES}")

@@ -51,9 +51,24 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
         file_system.mount(&drbd::device(volume))?;
         move_in::prepare(volume, file_system).map(drop)
     })?;
+    reconnect(&volume, request)?;
     print(
         "The volume is ready. The services stop once for the last copy, when the group starts with it.",
     );
+    Ok(())
+}
+
+/// Admits the peer again if the connection has dropped during the copy. No daemon may run yet to do so.
+fn reconnect(volume: &Volume, request: &VerbEnvironment) -> Result<()> {
+    match resync::connect(volume, request) {
+        Ok(Contact::Connected(_)) => {}
+        Ok(Contact::Refused(_))
+        | Err(VolumeError::Unreachable { .. } | VolumeError::AwaitsPrimary) => print(format_args!(
+            "{} is not connected. If its setup has failed, repeat this command on both nodes.",
+            request.peer
+        )),
+        Err(error) => return Err(error),
+    }
     Ok(())
 }
 
