@@ -1,5 +1,5 @@
-//! Measures what idle pairs cost: those of the PHP and the Compose guide, and two with many services.
-//! The results are only printed. Set `SYSTOLE_PROGRAM` to the path of an optimised build.
+//! Measures what idle pairs cost: those of the README, the PHP and the Compose guide, and two with many
+//! services. The results are only printed. Set `SYSTOLE_PROGRAM` to the path of an optimised build.
 //!
 //! `IDLE_SITES="php 50"` selects pairs, where a number means that many services. `IDLE_MINUTES` is
 //! the number of minutes to measure.
@@ -14,8 +14,11 @@ use meter::NodeMeter;
 use std::time::{Duration, Instant};
 use systole_lab::{TestPermit, require_program};
 
-/// The checks that follow a start, and the first search of dpkg's database, end within this time.
-const SETTLE_TIME: Duration = Duration::from_secs(25);
+/// Systole watches a pair more closely for a minute after a start.
+const SETTLE_TIME: Duration = Duration::from_secs(60);
+
+const FAST_TIMERS: &str = r"sed -i 's/^#@ profile default/keepalive 10ms\nwarntime 20ms\ndeadtime 30ms\ninitdead 30/' /etc/ha.d/ha.cf
+grep -q 10ms /etc/ha.d/ha.cf; systemctl stop systoled";
 
 /// Each service is a unit with a process, and with ten configuration files that name a data directory.
 const INSTALL_SERVICES: &str = r#"for name in $SERVICES; do
@@ -32,6 +35,10 @@ docker compose up -d"#;
 
 #[derive(Debug, Clone, Copy)]
 enum IdleSite {
+    /// An address and Apache, without a witness.
+    Apache,
+    /// The same with a heartbeat every 10 ms.
+    Fast,
     Php,
     Compose,
     Services(usize),
@@ -40,14 +47,18 @@ enum IdleSite {
 impl IdleSite {
     fn parse(word: &str) -> IdleSite {
         match word {
+            "apache" => IdleSite::Apache,
+            "fast" => IdleSite::Fast,
             "php" => IdleSite::Php,
             "compose" => IdleSite::Compose,
-            count => IdleSite::Services(count.parse().expect("not php, compose or a number")),
+            count => IdleSite::Services(count.parse().expect("not a site or a number")),
         }
     }
 
     fn name(self) -> String {
         match self {
+            IdleSite::Apache => "Apache".to_owned(),
+            IdleSite::Fast => "Apache, 10 ms".to_owned(),
             IdleSite::Php => "PHP".to_owned(),
             IdleSite::Compose => "Compose".to_owned(),
             IdleSite::Services(count) => format!("{count} services"),
@@ -57,17 +68,44 @@ impl IdleSite {
     fn boot(self) -> WebSite {
         match self {
             IdleSite::Compose => WebSite::empty(shop::provide_docker),
-            IdleSite::Php | IdleSite::Services(_) => WebSite::empty(|_| {}),
+            IdleSite::Apache | IdleSite::Fast | IdleSite::Php | IdleSite::Services(_) => {
+                WebSite::empty(|_| {})
+            }
         }
     }
 
     fn install(self, site: &WebSite) {
         match self {
+            IdleSite::Apache => install_apache(site),
+            IdleSite::Fast => install_fast(site),
             IdleSite::Php => install_php(site),
             IdleSite::Compose => install_compose(site),
             IdleSite::Services(count) => install_services(site, count),
         }
         site.wait_until_fine();
+    }
+}
+
+fn install_apache(site: &WebSite) {
+    for server in &site.servers {
+        server.sh(include_str!("lamp.sh"));
+        server.sh("apt-get install ./systole.deb");
+    }
+
+    let [alpha, beta] = &site.servers;
+    alpha.sh(
+        "systole init beta 192.168.1.236 apache2 --peer-address 192.168.1.2 \
+         --database none --mirror none >/mnt/nas/line",
+    );
+    beta.sh("systole join </mnt/nas/line");
+}
+
+fn install_fast(site: &WebSite) {
+    install_apache(site);
+    for script in [FAST_TIMERS, "systemctl start systoled"] {
+        for server in &site.servers {
+            server.sh(script);
+        }
     }
 }
 
@@ -146,7 +184,8 @@ fn idle_cost_of_whole_sites() {
         .into_iter()
         .for_each(require_program);
     let _alone = TestPermit::alone();
-    let words = std::env::var("IDLE_SITES").unwrap_or_else(|_| "php compose 5 50".to_owned());
+    let words =
+        std::env::var("IDLE_SITES").unwrap_or_else(|_| "apache fast php compose 5 50".to_owned());
     let minutes = std::env::var("IDLE_MINUTES").map_or(1, |text| text.parse().unwrap());
 
     // A machine dies with the thread that booted it.
