@@ -56,22 +56,23 @@ fn silence_and_an_answer_are_told_apart_for_both_families() {
 }
 
 #[test]
-fn unanswered_probe_ends_on_time() {
+fn unanswered_probe_ends_on_time_although_it_waits_for_other_groups() {
     in_private_network(|| async {
         veth_pair();
-        let _time = VirtualTime::start();
-        let specs = [spec("10.9.0.50/24/left")];
-        let alone = vec![specs[0].ip];
-        let with_another_group = vec![specs[0].ip, [10, 9, 0, 51].into()];
-        // The shorter span leaves no time to wait for other groups. Timers count whole milliseconds.
-        for (services, span_ms) in [(alone, 7), (with_another_group, 25)] {
-            rest().await;
-            let probes = AddressProber::new(ServiceAddresses::new(services));
-            let span = Duration::from_millis(span_ms);
-            let begun = tick::now();
-            assert_eq!(probes.probe(&specs, span).await, AddressProbeResult::Silent);
-            assert_eq!(tick::now() - begun, span);
-        }
+        // This clock jumps to each timer, rounded up to a millisecond.
+        tokio::time::pause();
+        let specs = ["10.9.0.50/24/left", "10.9.0.51/24/left"].map(spec);
+        let probes = AddressProber::new(ServiceAddresses::new(vec![specs[0].ip, specs[1].ip]));
+        assert!(probes.has_other_groups(&specs[..1]) && !probes.has_other_groups(&specs));
+
+        let begun = tick::now();
+        let result = probes.probe(&specs[..1], SPAN).await;
+        let elapsed = tick::now() - begun;
+        assert_eq!(result, AddressProbeResult::Silent);
+        assert!(
+            (SPAN..=SPAN + Duration::from_millis(1)).contains(&elapsed),
+            "{elapsed:?}"
+        );
     });
 }
 
