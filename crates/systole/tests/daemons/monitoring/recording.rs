@@ -7,8 +7,11 @@ use std::time::{Duration, Instant};
 
 /// The configuration that the README shows.
 const HA_CF: &str = "#@ profile default\nbcast eth0\nauto_failback off\nnode alpha beta\n";
-const COLUMNS: usize = 110;
-const ROWS: usize = 24;
+/// Narrow enough to be legible on a phone.
+const COLUMNS: usize = 44;
+const ROWS: usize = 18;
+/// The lines of the status with the verdict and the group. The others are too long for that width.
+const STATUS_LINES: usize = 3;
 /// The time that each line about the client covers.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// The time for a viewer to read a command's output.
@@ -35,12 +38,16 @@ impl TerminalSession {
         self.lines.push(event.to_string());
     }
 
-    fn run(&mut self, node: &TestNode, command: &str) {
+    fn show_status(&mut self, node: &TestNode) {
+        let name = node.node.name();
         self.print(&format!(
-            "\x1b[1m{}# systole {command}\x1b[0m",
-            node.node.name()
+            "\x1b[1m{name}# systole status | head -n {STATUS_LINES}\x1b[0m"
         ));
-        self.print(&node.systole(&[command]).out);
+        let status = node.systole(&["status"]).out;
+        for line in status.lines().take(STATUS_LINES) {
+            self.print(line);
+        }
+        self.print("");
     }
 
     /// Shows who answered the client in the next interval, and returns that node.
@@ -72,7 +79,7 @@ fn power_failure_is_recorded_for_the_readme() {
     });
 
     let mut session = TerminalSession::new();
-    session.run(&pair.beta, "status");
+    session.show_status(&pair.beta);
     pair.idle(READING_TIME).unwrap();
     for _ in 0..3 {
         assert_eq!(session.show_client(&pair), Some("alpha"));
