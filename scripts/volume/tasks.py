@@ -166,7 +166,8 @@ def disconnected_setup(pair: Pair) -> None:
     pair.type("alpha", f"systole init beta {ADDRESS} {sites.HOST_ARGUMENTS} {WITNESS}")
     pair.type("beta", "systole join")
     pair.set_up_replicas("systole replica setup")
-    pair.run("beta", "drbdadm disconnect systole-data")
+    wait_for("the first admission to expire", lambda: "expires" not in pair.run("alpha", "nft list ruleset"), interval=5)
+    pair.run("beta", "drbdadm disconnect systole-data; drbdadm connect systole-data")
     pair.run("alpha", "echo late >/srv/shop/uploads/late")
 
     both(lambda node: pair.run(node, "systole replica setup"))
