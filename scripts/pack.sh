@@ -34,6 +34,8 @@ pack_deb() (
         "$version" "$(sed -n 's/^Maintainer: //p' debian/control)" "$(date -R -r "$program")" >debian/changelog
     export DEB_HOST_ARCH="$architecture" DEB_RULES_REQUIRES_ROOT=no
     if readelf --dynamic "$program" | grep -q NEEDED; then dh_shlibdeps; else echo 'shlibs:Depends=' >debian/systole.substvars; fi
+    # dh_shlibdeps does not know that an older glibc cannot load packed relocations.
+    if readelf --dynamic "$program" | grep -q '(RELR)'; then sed -i 's/^shlibs:Depends=/&libc6 (>= 2.36), /' debian/systole.substvars; fi
     for step in installdocs lintian installdeb; do "dh_$step"; done
     # Not dh_installchangelogs and dh_compress, which rename files: the pages link to each other by their names.
     gzip -9n <debian/changelog >debian/systole/usr/share/doc/systole/changelog.Debian.gz

@@ -69,6 +69,9 @@ done
 dpkg-deb -x "$package" "$work/root"
 (cd "$work/root" && md5sum --quiet -c "$work/control/md5sums") || fault "md5sums do not match"
 if objdump -p "$work/root/usr/bin/systole" | grep -q NEEDED; then says Depends libc6; fi
+if objdump -p "$work/root/usr/bin/systole" | grep -q GLIBC_ABI_DT_RELR && dpkg-deb -f "$package" Depends | grep -q 'libc6 (>= 2.3[0-5])'; then
+    fault "Depends allows a C library that cannot load the programs"
+fi
 # Every link in the installed manual must lead to an installed file.
 docs=$work/root/usr/share/doc/systole
 find "$docs" -name '*.md' >"$work/pages"
