@@ -5,6 +5,7 @@
 //! that it started keeps the output pipes open.
 
 pub mod credentials;
+pub mod proc_file;
 pub mod tree;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

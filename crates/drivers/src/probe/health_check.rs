@@ -13,6 +13,7 @@ use std::time::Duration;
 use systole_config::Resource;
 use systole_config::service_options::{CheckSpec, CheckUrl, ExpectedResponse};
 use systole_host::machine::processes::ProcessStat;
+use systole_io::process::proc_file;
 use systole_protocol::web::ClientRequest;
 use systole_supervisor::monitoring::has_stalled;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -360,7 +361,7 @@ async fn connect(host: &str, port: u16) -> std::io::Result<TcpStream> {
 /// path.
 fn runs(name: &str) -> bool {
     let is = |pid: i32| {
-        let comm = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+        let comm = proc_file::read(pid, "comm").unwrap_or_default();
         let program = || {
             std::fs::read_link(format!("/proc/{pid}/exe"))
                 .is_ok_and(|exe| exe == std::path::Path::new(name))

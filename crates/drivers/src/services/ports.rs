@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 use systole_host::machine::listening;
 use systole_host::machine::processes::{ProcessStat, system_units};
+use systole_io::process::proc_file;
 
 /// The time that a started service has to open its ports, unless `start=` sets another.
 pub const LISTENS_WITHIN: Duration = Duration::from_secs(60);
@@ -353,7 +354,7 @@ impl ListeningSockets {
 /// The processes that may belong to one of the services.
 fn candidates(services: &[RunningService]) -> Vec<CandidateProcess> {
     let read = |path: String| {
-        std::fs::read_to_string(path)
+        proc_file::read_path(path.as_ref())
             .unwrap_or_default()
             .trim_end()
             .to_owned()

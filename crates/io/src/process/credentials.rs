@@ -1,5 +1,6 @@
 //! Reads whose a process is.
 
+use super::proc_file;
 use std::path::Path;
 
 /// The real IDs of a process. A user cannot choose them, and running a set-user-ID program does not change them.
@@ -13,9 +14,7 @@ pub struct Credentials {
 impl Credentials {
     /// Reads a process's `status` file. Returns `None` if the process has exited or is hidden.
     pub fn read(status: impl AsRef<Path>) -> Option<Credentials> {
-        // The process's name may be any bytes.
-        let bytes = std::fs::read(status).ok()?;
-        Credentials::parse(&String::from_utf8_lossy(&bytes))
+        Credentials::parse(&proc_file::read_path(status.as_ref()).ok()?)
     }
 
     fn parse(status: &str) -> Option<Credentials> {

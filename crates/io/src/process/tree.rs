@@ -1,5 +1,6 @@
 //! Finds and kills the descendants of a process, through /proc.
 
+use super::proc_file;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 
@@ -19,8 +20,7 @@ pub struct ProcessStat {
 impl ProcessStat {
     /// Reads a process. Returns `None` if it does not exist or is a zombie.
     pub fn of(pid: i32) -> Option<ProcessStat> {
-        let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        parse(&text)
+        parse(&proc_file::read(pid, "stat").ok()?)
     }
 
     /// Lists all running processes that are visible to this one.
@@ -98,6 +98,18 @@ fn signal_each(pids: &BTreeSet<i32>, signal: Signal) {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    /// The kernel cuts a long name after 15 bytes, even within a character.
+    #[test]
+    fn a_process_whose_name_is_not_utf8_is_found() {
+        let thread = std::thread::spawn(|| {
+            std::fs::write("/proc/thread-self/comm", b"caf\xc3").unwrap();
+            let own = std::fs::read_link("/proc/thread-self").unwrap();
+            let pid = own.file_name().unwrap().to_str().unwrap().parse().unwrap();
+            assert_eq!(ProcessStat::of(pid).unwrap().pid, pid);
+        });
+        thread.join().unwrap();
+    }
 
     #[test]
     fn a_name_full_of_parentheses_does_not_move_the_fields() {

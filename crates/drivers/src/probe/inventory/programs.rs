@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use systole_host::machine::listening::open_files;
 use systole_host::machine::processes::{ProcessStat, owner, system_units, ticks_now};
+use systole_io::process::proc_file;
 
 /// A younger process may be one that handles a single request, and that a visitor has caused.
 const AGE_MIN: Duration = Duration::from_secs(5);
@@ -97,8 +98,7 @@ fn age(process: &ProcessStat) -> Duration {
 }
 
 fn read(pid: i32, file: &str) -> String {
-    let bytes = std::fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).into_owned()
+    proc_file::read(pid, file).unwrap_or_default()
 }
 
 /// An upgrade replaces the file of a running program.

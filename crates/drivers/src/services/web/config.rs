@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use syntax::Syntax;
+use systole_io::process::proc_file;
 use systole_protocol::web::LocalBackend;
 
 /// The most bytes that are read from one file, and from all files of a configuration.
@@ -123,7 +124,7 @@ impl ConfigSource {
     /// Finds the configuration files of a running server.
     pub fn of_process(pid: i32) -> Option<ConfigSource> {
         let program = std::fs::read_link(format!("/proc/{pid}/exe")).ok()?;
-        let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
+        let line = proc_file::read(pid, "cmdline").ok()?;
         // nginx rewrites its command line as one string.
         let arguments: Vec<_> = line.split(['\0', ' ']).map(str::to_owned).collect();
         ConfigSource::of_command(&program, &arguments)

@@ -11,6 +11,7 @@ use systole_drivers::services::agent::ServiceAgent;
 use systole_drivers::services::ports::EPHEMERAL;
 use systole_host::machine::listening;
 use systole_host::machine::processes::{ProcessStat, system_units};
+use systole_io::process::proc_file;
 use systole_supervisor::groups::Clients;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -101,7 +102,7 @@ fn processes_by_unit() -> BTreeMap<String, BTreeSet<i32>> {
     let mut processes = BTreeMap::<String, BTreeSet<i32>>::new();
     for ProcessStat { pid, .. } in ProcessStat::all() {
         // Any process may have exited meanwhile.
-        let Ok(cgroup) = std::fs::read_to_string(format!("/proc/{pid}/cgroup")) else {
+        let Ok(cgroup) = proc_file::read(pid, "cgroup") else {
             continue;
         };
         for unit in system_units(&cgroup) {
@@ -114,7 +115,7 @@ fn processes_by_unit() -> BTreeMap<String, BTreeSet<i32>> {
 fn of_processes(pids: &BTreeSet<i32>, sockets: &[String]) -> io::Result<Clients> {
     let own_network = std::fs::read_link("/proc/thread-self/ns/net")?;
     for &pid in pids {
-        let name = std::fs::read_to_string(format!("/proc/{pid}/comm"))?;
+        let name = proc_file::read(pid, "comm")?;
         let network = std::fs::read_link(format!("/proc/{pid}/ns/net"))?;
         let may_listen_elsewhere =
             network != own_network || CONTAINER_CLIENTS.contains(&name.trim());

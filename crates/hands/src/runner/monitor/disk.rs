@@ -2,10 +2,10 @@
 //! manager may hang too.
 
 use crate::runner::GroupRunner;
-use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 use systole_drivers::reports::TaskReport;
 use systole_drivers::task::now;
+use systole_io::process::proc_file;
 use systole_protocol::text::clean;
 use systole_supervisor::groups::{BlockedThread, DiskMonitor};
 use tokio::sync::mpsc::UnboundedSender;
@@ -48,16 +48,16 @@ pub fn unit_prefixes(runner: &GroupRunner) -> Vec<String> {
 
 /// Returns the blocked threads of these units, and of the daemon's scripts and what those have started.
 fn blocked_threads(prefixes: &[String]) -> Vec<BlockedThread> {
-    let own_cgroup = read_to_string("/proc/self/cgroup").ok();
+    let own_cgroup = proc_file::read_path("/proc/self/cgroup".as_ref()).ok();
     let own_process = PathBuf::from(format!("/proc/{}", std::process::id()));
 
     // A killed server is a zombie with blocked threads, which `ProcessStat` would leave out.
     let mut blocked = Vec::new();
     for process in numbered_entries(Path::new("/proc")).filter(|path| *path != own_process) {
         for thread in numbered_entries(&process.join("task")) {
-            if let Ok(status) = read_to_string(thread.join("status"))
+            if let Ok(status) = proc_file::read_path(&thread.join("status"))
                 && let Some(found) = parse_blocked(&status)
-                && let Ok(cgroup) = read_to_string(thread.join("cgroup"))
+                && let Ok(cgroup) = proc_file::read_path(&thread.join("cgroup"))
                 && (own_cgroup.as_ref() == Some(&cgroup) || is_in_unit(&cgroup, prefixes))
             {
                 blocked.push(found);
