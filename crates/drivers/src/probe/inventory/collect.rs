@@ -1,6 +1,6 @@
 //! Takes the inventory of one service on the active node.
 
-use super::author::{Author, ReachedPath};
+use super::author::Author;
 use super::backends::{BACKENDS_MAX, HostNames};
 use super::config_files::{self, FILE_BYTES_MAX};
 use super::machine::{MachineView, StateError, metadata};
@@ -72,7 +72,7 @@ pub(super) fn service(
         seen: BTreeMap::new(),
         required_units: BTreeSet::new(),
         prepared: BTreeSet::new(),
-        published: BTreeSet::new(),
+        named_by: BTreeMap::new(),
         path_count: 0,
         hosts: HostNames::default(),
         backends: BTreeSet::new(),
@@ -131,8 +131,8 @@ struct Collector<'a, 'b> {
     required_units: BTreeSet<PathBuf>,
     /// The paths that a command may have created before the service's process began.
     prepared: BTreeSet<PathBuf>,
-    /// The paths that a world-readable file names.
-    published: BTreeSet<PathBuf>,
+    /// For each path, root's files that name it.
+    named_by: BTreeMap<PathBuf, Vec<PathBuf>>,
     path_count: usize,
     hosts: HostNames,
     backends: BTreeSet<SocketAddr>,
@@ -254,15 +254,11 @@ impl Collector<'_, '_> {
         if self.is_excluded(path) || path.to_str().is_none() || metadata(path)?.is_none() {
             return Ok(());
         }
-        let Some(ReachedPath {
-            real,
-            found,
-            author,
-        }) = author.reach(path)?
-        else {
+        let Some(reached) = author.reach(path)? else {
             return Ok(());
         };
-        if self.is_excluded(&real) {
+        let (real, found, author) = (&reached.real, &reached.found, reached.author);
+        if self.is_excluded(real) {
             return Ok(());
         }
         // A service creates its log file, but not the directory.
@@ -285,9 +281,9 @@ impl Collector<'_, '_> {
         } else {
             Need::Unsure
         };
-        let need = self.need(&real, &found, origin).min(need_max);
-        self.add_mounts(&real, need_max)?;
-        if !author.can_read(&found) {
+        let need = self.need(real, found, origin).min(need_max);
+        self.add_mounts(real, need_max)?;
+        if !author.can_read(found) {
             self.add(ItemKey::Path(path.to_owned()), need);
             return Ok(());
         }
@@ -300,30 +296,31 @@ impl Collector<'_, '_> {
         if need == Need::Unsure && origin == Origin::Named && !found.is_dir() && found.len() == 0 {
             return Ok(());
         }
-        if !self.is_configuration(path, &found, origin) {
+        if !self.is_configuration(path, found, origin) {
             self.add(ItemKey::Path(path.to_owned()), need);
-            if found.is_dir() && may_hold_application(&real) {
+            if found.is_dir() && may_hold_application(real) {
                 self.add_settings_in(path, author)?;
             }
             return Ok(());
         }
 
-        if let Some(file) = config_files::read(path, author)?
-            && !file.content.contains(&0)
-        {
-            self.follow_text(path, &String::from_utf8_lossy(&file.content), file.author);
+        if let Some(file) = config_files::read_reached(path, &reached)? {
+            self.machine.record_content(path, &file.content);
+            if !file.content.contains(&0) {
+                self.follow_text(path, &String::from_utf8_lossy(&file.content), file.author);
+            }
         }
-        self.add_file(path, &found, need);
+        self.add_file(path, found, need);
         Ok(())
     }
 
     fn follow_text(&mut self, file: &Path, text: &str, author: Author) {
         let named = config_files::named_paths(text);
-        if author == Author::Root
-            && !named.is_empty()
-            && matches!(Readers::of(file), Ok(Readers::Everyone))
-        {
-            self.published.extend(named.iter().cloned());
+        if author == Author::Root {
+            for path in &named {
+                let files = self.named_by.entry(path.clone()).or_default();
+                files.push(file.to_owned());
+            }
         }
         self.enqueue(named, Origin::Named, author);
         for name in self.hosts.names_in(text).into_iter().take(BACKENDS_MAX) {
@@ -484,9 +481,13 @@ impl Collector<'_, '_> {
         Ok(())
     }
 
+    /// A path that a world-readable file names is no secret.
     fn private_depth(&mut self, key: &ItemKey) -> Option<usize> {
-        let path = key.file().filter(|path| !self.published.contains(*path))?;
-        self.machine.directories.private_depth(path)
+        let path = key.file()?;
+        let depth = self.machine.directories.private_depth(path)?;
+        let mut files = self.named_by.get(path).into_iter().flatten();
+        let is_published = files.any(|file| matches!(Readers::of(file), Ok(Readers::Everyone)));
+        (!is_published).then_some(depth)
     }
 
     fn add_gap(&mut self, key: &ItemKey) {

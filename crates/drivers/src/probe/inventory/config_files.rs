@@ -1,6 +1,6 @@
 //! Finds the configuration files of a service by their names, and the paths that they mention.
 
-use super::author::Author;
+use super::author::{Author, ReachedPath};
 use rustix::fs::{Mode, OFlags};
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -126,9 +126,20 @@ pub(super) struct FileStart {
 
 /// Reads a regular file that `reader` may read. A pipe or device in its place has no content.
 pub(super) fn read(path: &Path, reader: Author) -> Result<Option<FileStart>, FileError> {
-    let Some(reached) = reader.reach(path)?.filter(|it| it.found.is_file()) else {
+    match reader.reach(path)? {
+        Some(reached) => read_reached(path, &reached),
+        None => Ok(None),
+    }
+}
+
+/// Like [`read`], for a `path` that has been resolved.
+pub(super) fn read_reached(
+    path: &Path,
+    reached: &ReachedPath,
+) -> Result<Option<FileStart>, FileError> {
+    if !reached.found.is_file() {
         return Ok(None);
-    };
+    }
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let read = || {
         let file = std::fs::File::from(rustix::fs::open(&reached.real, flags, Mode::empty())?);
@@ -139,7 +150,8 @@ pub(super) fn read(path: &Path, reader: Author) -> Result<Option<FileStart>, Fil
             return Ok(None);
         }
 
-        let mut content = Vec::new();
+        let size = usize::try_from(found.len().min(FILE_BYTES_MAX)).unwrap_or(0);
+        let mut content = Vec::with_capacity(size);
         file.take(FILE_BYTES_MAX).read_to_end(&mut content)?;
         let author = reached.author.or(Author::of_file(&found));
         Ok(Some(FileStart { content, author }))

@@ -30,6 +30,8 @@ pub(super) enum StateError {
 pub(super) struct MachineView<'a> {
     pub packages: &'a mut PackageCache,
     pub directories: OpenDirectories,
+    /// The digests of the files that have been read for the paths that they name.
+    digests: BTreeMap<PathBuf, String>,
     etc_entries: Option<Vec<PathBuf>>,
     mounts: Option<MountTable>,
     users: Option<BTreeMap<u32, String>>,
@@ -42,6 +44,7 @@ impl<'a> MachineView<'a> {
         MachineView {
             packages,
             directories: OpenDirectories::default(),
+            digests: BTreeMap::new(),
             etc_entries: None,
             mounts: None,
             users: None,
@@ -77,6 +80,11 @@ impl<'a> MachineView<'a> {
         }
     }
 
+    /// Spares [`MachineView::state_of`] a second reading of this file.
+    pub fn record_content(&mut self, path: &Path, content: &[u8]) {
+        self.digests.insert(path.to_owned(), digest(content));
+    }
+
     /// Returns the entries of /etc and /etc/default as they were at the first call.
     pub fn etc_entries(&mut self) -> Result<&[PathBuf], FileError> {
         let known = self.etc_entries.take();
@@ -100,13 +108,13 @@ impl<'a> MachineView<'a> {
         let Some(found) = metadata(path)? else {
             return Ok(None);
         };
+        let access = self.access(&found)?;
+        if let Some(known) = self.digests.get(path) {
+            return Ok(Some(format!("{known} {access}")));
+        }
         let content =
             config_files::read(path, Author::Root)?.map_or(Vec::new(), |file| file.content);
-        Ok(Some(format!(
-            "{} {}",
-            digest(&content),
-            self.access(&found)?
-        )))
+        Ok(Some(format!("{} {access}", digest(&content))))
     }
 
     fn path_state(&mut self, path: &Path) -> Result<Option<String>, StateError> {
