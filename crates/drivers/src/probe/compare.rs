@@ -201,6 +201,10 @@ struct Verification<'a> {
 
 impl Verification<'_> {
     async fn run(&self) -> Result<(), VerifyError> {
+        for (_, agent) in self.group.agents() {
+            agent.await_warm_up().await;
+        }
+
         let mut allowance = if self.has_backend_checks() {
             BACKEND_RECOVERY
         } else {

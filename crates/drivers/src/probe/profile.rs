@@ -44,6 +44,7 @@ pub async fn learn_profile(group: &GroupServices<'_>, afresh: bool) -> GroupProf
 
     let mut services = Vec::new();
     for (index, agent) in group.agents() {
+        agent.await_warm_up().await;
         // The preflight check reports files that cannot be read in time.
         let files = ServerFiles::of(agent, &AbsentDependencies::default())
             .await

@@ -320,6 +320,13 @@ impl ServiceAgent {
         self.traits().stop_after_failure
     }
 
+    /// Waits while a web server that has just started renders its first page.
+    pub async fn await_warm_up(&self) {
+        if let Some(server) = &self.web {
+            server.warm_up.wait().await;
+        }
+    }
+
     /// Returns the total timeout for all stop attempts.
     pub async fn stop_limit(&self) -> Duration {
         self.limits().await.stop

@@ -201,6 +201,7 @@ impl<'a> ActionDriver<'a> {
         let Some((runner, agent)) = self.service(member) else {
             return false;
         };
+        agent.await_warm_up().await;
         let Some((check, true)) = runner.health_check(member.index, agent).await else {
             return false;
         };

@@ -7,6 +7,7 @@
 use super::certificate::read_certificate;
 use super::config::{ConfigSource, ServerConfig, ServerKind};
 use super::observation::OtherSites;
+use super::warm_up::WarmUp;
 use crate::services::group::GroupServices;
 use crate::services::ports::{ListeningSockets, RunningService};
 use crate::task::{BlockingWorker, Locked};
@@ -35,6 +36,7 @@ pub struct WebServer {
     scanner: BlockingWorker<Scanner>,
     pub(crate) file_reader: BlockingWorker<()>,
     ports: Locked<ServerPorts>,
+    pub warm_up: WarmUp,
     pub(crate) other_sites: Locked<Option<OtherSites>>,
     /// The ports of the last health check that passed.
     pub checked_ports: Locked<Vec<u16>>,

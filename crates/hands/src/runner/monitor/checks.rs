@@ -50,6 +50,7 @@ pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) 
             runner.report_monitoring(MonitorReport::Answered { member: at });
         }
         sleep(poller.monitor.take_pause()).await;
+        agent.await_warm_up().await;
 
         if let Some(failure) = poller.check().await {
             return failure;
@@ -323,6 +324,10 @@ pub(super) async fn record_first_response(
     let deadline = agent.check_timing().deadline;
     let mut pause = SOON;
     while begun.elapsed() < FIRST_RESPONSE_LIMIT {
+        let alone = match &agent.web {
+            Some(server) => Some(server.warm_up.begin().await),
+            None => None,
+        };
         if let Some((check, _)) = runner.health_check(at, agent).await {
             // Spawning a process every few milliseconds would slow the starting service.
             if matches!(check, ServiceHealthCheck::Program { .. }) {
@@ -336,6 +341,8 @@ pub(super) async fn record_first_response(
                 break;
             }
         }
+        drop(alone);
+
         sleep(pause).await;
         pause = (pause * 2).min(SHORT_PAUSE);
     }
