@@ -178,6 +178,9 @@ impl PostgresNode<'_> {
     }
 }
 
+/// The longest pause of one trial varies by a factor of two.
+const UPDATE_TRIALS: usize = 7;
+
 #[test]
 #[ignore = "make bench-lab"]
 fn postgresql_write_cost_and_pauses() {
@@ -196,12 +199,16 @@ fn postgresql_write_cost_and_pauses() {
         let update = || _ = alpha.sql("UPDATE posts SET seen = seen + 1");
         let is_in_sync = || alpha.serves("one", "alpha one");
         alpha.print_rates("plain");
-        alpha.print_pause("plain, 40 MB update", update);
+        for _ in 0..UPDATE_TRIALS {
+            alpha.print_pause("plain, 40 MB update", update);
+        }
 
         set_up(fixture, [alpha, beta], false);
         alpha.print_rates("pair");
         alpha.sh("! grep 'systole@.*reset by peer' /var/log/postgresql/*");
-        alpha.print_pause("40 MB update", update);
+        for _ in 0..UPDATE_TRIALS {
+            alpha.print_pause("40 MB update", update);
+        }
         alpha.print_pause("verify", || {
             println!("{}", beta.sh("systole replica verify"))
         });

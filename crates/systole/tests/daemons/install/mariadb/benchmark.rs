@@ -1,4 +1,5 @@
-//! The write cost of a pair, beside a plain server and Galera on the same machines and disks.
+//! The write cost of a pair, beside a plain server and Galera on the same machines and disks, and the
+//! pauses in its commits.
 
 use super::confirmation::{CHOOSE, FROM_MEMORY};
 use super::recipes::set_up;
@@ -178,5 +179,36 @@ fn pause_behind_a_large_update() {
             println!("pair at {rate}: {} s", longest_commit(alpha));
             alpha.leads();
         }
+    });
+}
+
+#[test]
+#[ignore = "make bench-lab"]
+fn full_copy_of_a_gigabyte() {
+    let _permit = systole_lab::TestPermit::alone();
+    with_servers_on(LoopDisk::slow, |_, alpha, beta| {
+        alpha.sql(
+            "SET GLOBAL innodb_log_file_size = 96 << 20; CREATE TABLE ticks (id SERIAL, at DATETIME(6));
+            INSERT INTO orders SELECT seq, RPAD(seq, 5000) FROM seq_1_to_200000",
+        );
+        alpha.sh(
+            "driver setup
+            yes 'INSERT INTO ticks (at) VALUES (NOW(6)); DO SLEEP(0.02);' 2>/dev/null | mariadb shop &>/dev/null &",
+        );
+        alpha.until("sql 'SELECT COUNT(*) > 0 FROM ticks'", "1");
+
+        let begun = Instant::now();
+        beta.expect("driver setup", 0, "preparing the copy");
+        let took = begun.elapsed();
+
+        // Only a later commit shows the end of the last pause.
+        let last = alpha.sql("SELECT MAX(id) FROM ticks");
+        alpha.until(&format!("sql 'SELECT MAX(id) > {last} FROM ticks'"), "1");
+        let pause = alpha.sql(
+            "SELECT MAX(gap) / 1000000 FROM
+            (SELECT TIMESTAMPDIFF(MICROSECOND, LAG(at) OVER (ORDER BY id), at) AS gap FROM ticks) gaps",
+        );
+        assert_eq!(beta.sql("SELECT COUNT(*) FROM orders"), "200000");
+        println!("full copy: took {took:.1?}, longest pause {pause} s");
     });
 }
