@@ -73,6 +73,8 @@ export FAILOVER_KEY = sealed
 
 # Limits make bench-twin to the actions with one of these words in their key: make bench-twin ONLY=nginx ACTIONS="witness reload"
 export ACTIONS =
+# How often make bench-twin measures each action.
+export TRIALS = 1
 
 # The GnuPG key that signs a release: its fingerprint or mail address.
 export KEY =

@@ -35,6 +35,11 @@ fn selected_actions(site: TwinSite) -> Vec<TwinAction> {
     actions
 }
 
+/// Returns how often each action is measured.
+fn trials() -> usize {
+    std::env::var("TRIALS").map_or(1, |text| text.parse().expect("TRIALS must be a number"))
+}
+
 /// Packages the programs under test.
 fn build_tools(directory: &Path) {
     let systole = PathBuf::from(
@@ -64,7 +69,7 @@ fn measure_site(site: TwinSite, actions: &[TwinAction], tools: &Path, reports: &
 
     let mut messages = String::new();
     let mut healthy = Some(twins);
-    for action in actions {
+    for action in actions.iter().cycle().take(actions.len() * trials()) {
         let mut twins = healthy.take().unwrap_or_else(|| Twins::new(site, tools));
         let result = twins.measure(action);
         let row = result.row(site, action, restart);

@@ -13,7 +13,7 @@ use systole_lab::LabClient;
 use tokio_rustls::rustls::ClientConfig;
 
 /// A longer gap between responses is an outage, even if no request failed.
-const LONGEST_DELAY: Duration = Duration::from_millis(500);
+pub const LONGEST_DELAY: Duration = Duration::from_millis(500);
 /// A longer gap calls for a notification. It is the pair's `deadtime`.
 const NOTICEABLE_DELAY: Duration = Duration::from_secs(2);
 

@@ -1,7 +1,7 @@
 //! One copy of a site with its own switch and client: either a single server, or a pair with a
 //! witness.
 
-use super::client::TwinClient;
+use super::client::{LONGEST_DELAY, TwinClient};
 use super::notifications::{RECORD, SentNotification};
 use super::request::{ADDRESS, RequestKind, UPLOAD_BYTES};
 use super::sites::TwinSite;
@@ -273,13 +273,17 @@ impl Deployment {
             log += &format!("--- {}\n{}\n", server.name(), server.attempt(&script).1);
         }
 
+        let mut last_page = moment;
         for response in self.client.iter().flat_map(|client| client.since(moment)) {
+            let request = format!("client: {:.1?} {}", response.at - moment, response.name);
             if let Some(error) = response.error {
-                log += &format!(
-                    "client: {:.1?} {}: {error}\n",
-                    response.at - moment,
-                    response.name
-                );
+                log += &format!("{request}: {error}\n");
+            } else if response.kind == RequestKind::Page {
+                let gap = response.at - last_page;
+                if gap > LONGEST_DELAY {
+                    log += &format!("{request}: the first page for {gap:.1?}\n");
+                }
+                last_page = response.at;
             }
         }
         log
