@@ -23,6 +23,7 @@ from pair import Pair, log
 CLIENTS = (1, 8)
 WARM_UP_S = 2
 SINGLE = "single"
+DRIVER = "driver"
 # Beyond these shares, the processor or the quick system disk may have decided a rate.
 BUSY_DISK_MIN = 0.5
 BUSY_PROCESSOR_MAX = 0.75
@@ -88,7 +89,7 @@ def set_up_drivers(pair: Pair, databases: list[Database]) -> None:
 METHODS: dict[str, tuple[str, Callable[[Pair, list[Database]], None]]] = {
     SINGLE: ("one server", set_up_single),
     "volume": ("volume", set_up_volume),
-    "driver": ("driver", set_up_drivers),
+    DRIVER: ("driver", set_up_drivers),
 }
 
 
@@ -229,8 +230,13 @@ def main() -> int:
     with Lab(BUILT / "bench", delays_flushes=True) as lab, contextlib.redirect_stdout(sys.stderr):
         pair = Pair(lab, arguments.programs)
         for method in methods:
+            # The checks of two drivers would keep an emulated processor busy.
+            batches = [[database] for database in databases] if method == DRIVER else [databases]
             try:
-                results[method] = measure_method(pair, method, databases, flush_s, arguments.seconds)
+                of_method = {}
+                for batch in batches:
+                    of_method |= measure_method(pair, method, batch, flush_s, arguments.seconds)
+                results[method] = of_method
             except LabError as error:
                 print(f"bench: {method} has failed: {error}")
                 status = 1
