@@ -20,6 +20,7 @@ use crate::node::hands::SimHands;
 use crate::node::logic::NodeLogic;
 use crate::node::observer::SimObserver;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use systole_types::grant::GrantRecords;
 use systole_types::overrides::OverrideSet;
 use systole_types::{
@@ -81,7 +82,7 @@ pub struct SimNode {
     /// The name in ha.cf.
     pub name: NodeName,
     /// The configuration in use.
-    pub settings: ClusterSettings,
+    pub settings: Arc<ClusterSettings>,
     /// A changed configuration, which takes effect at the next start.
     pub next_settings: Option<ClusterSettings>,
     /// The heart process. `None` while the node is off or the process is dead.

@@ -90,7 +90,9 @@ impl RehearsalCluster {
         }
         let owns = |node: &usize| placement.contains(&GroupLocation::On(*node));
         let active_nodes = (0..world.nodes.len()).filter(owns).collect();
+        // Each trial clones the world, and needs neither of these.
         world.recorded.clear();
+        world.run_log = Some(RunLog::default());
         Ok(RehearsalCluster {
             world,
             active_nodes,

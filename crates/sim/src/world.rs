@@ -66,8 +66,8 @@ pub struct TraceLine {
 pub struct SimWorld {
     /// The world time in nanoseconds.
     pub now: u64,
-    /// The description of the cluster.
-    pub plan: ClusterPlan,
+    /// The description of the cluster. Clones share it, because a rehearsal makes thousands.
+    pub plan: Arc<ClusterPlan>,
     /// The nodes in configuration order.
     pub nodes: Vec<SimNode>,
     /// The links, which all nodes share.
@@ -236,7 +236,7 @@ impl SimWorld {
             data: vec![ReplicatedData::default(); plan.groups().len()],
             service_defects: BTreeMap::new(),
             request_count: 0,
-            plan,
+            plan: Arc::new(plan),
         };
         world.nodes = (0..count).map(|index| world.new_node(index)).collect();
         world.begin_replication();
@@ -302,7 +302,7 @@ impl SimWorld {
             paused_ns: 0,
             booted_at: 0,
             reported_leaders: vec![None; self.plan.groups().len()],
-            settings,
+            settings: Arc::new(settings),
             next_settings: None,
         }
     }
@@ -352,10 +352,9 @@ impl SimWorld {
             node.backup = node.disk.clone();
         }
         node.incarnation += 1;
-        node.settings = node
-            .next_settings
-            .take()
-            .unwrap_or_else(|| node.settings.clone());
+        if let Some(settings) = node.next_settings.take() {
+            node.settings = Arc::new(settings);
+        }
         let settings = self.read_haresources(index);
         let node = &mut self.nodes[index];
         let known = kept

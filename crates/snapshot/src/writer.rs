@@ -55,6 +55,14 @@ impl SnapshotWriter {
         }
     }
 
+    /// Sends the current field to the log stream.
+    #[cold]
+    fn begin_log(&mut self) {
+        let exception = (self.fields, Exception::InLog);
+        self.snapshot.exceptions.push(exception);
+        self.swap_streams();
+    }
+
     fn swap_streams(&mut self) {
         std::mem::swap(&mut self.snapshot.state, &mut self.snapshot.log);
     }
@@ -206,6 +214,8 @@ impl<'a> ser::Serializer for &'a mut SnapshotWriter {
         self.serialize_seq(len)
     }
 
+    // Inlined, the search is for a constant name, and is done at compile time.
+    #[inline]
     fn serialize_struct(
         self,
         name: &'static str,
@@ -258,15 +268,12 @@ elements!(SerializeMap: serialize_key, serialize_value);
 impl FieldWriter<'_> {
     /// Starts a struct field, and returns its kind if it is a list that grows with every heartbeat.
     /// The caller must call `swap_streams` after writing such a list.
+    #[inline]
     fn begin(&mut self, name: &str) -> Option<GrowingList> {
         self.writer.fields += 1;
         match self.log {
             Some((field, log)) if field == name => {
-                self.writer
-                    .snapshot
-                    .exceptions
-                    .push((self.writer.fields, Exception::InLog));
-                self.writer.swap_streams();
+                self.writer.begin_log();
                 Some(log)
             }
             _ => None,

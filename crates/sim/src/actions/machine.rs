@@ -122,7 +122,7 @@ impl SimWorld {
         let node = &mut self.nodes[index];
         let settings = node
             .next_settings
-            .get_or_insert_with(|| node.settings.clone());
+            .get_or_insert_with(|| node.settings.as_ref().clone());
         settings.failback = match settings.failback {
             Failback::On => Failback::Off,
             Failback::Off => Failback::On,

@@ -9,6 +9,7 @@ use crate::plan::{ClusterPlan, groups_of, timing_of};
 use crate::random::SeededRandom;
 use crate::script::LastingFault;
 use crate::world::SimWorld;
+use std::sync::Arc;
 use systole_types::api::output::GroupChange;
 use systole_types::{
     ClusterRequest, Event, Failback, GroupCause, GroupSelection, Job, JobId, JobKind, LinkName,
@@ -295,7 +296,7 @@ fn a_missing_failback_is_found() {
     let mut world = quiet(2);
     // Make the invariant checker expect a failback. The node that keeps the group does not get this
     // setting, so none happens.
-    world.nodes[0].settings.failback = Failback::On;
+    Arc::make_mut(&mut world.nodes[0].settings).failback = Failback::On;
     assert_eq!(
         final_checks::leave(&mut world, 0).unwrap_err().invariant,
         Invariant::S10
@@ -361,7 +362,7 @@ fn a_group_without_a_cable_that_stays_is_found() {
     // cannot reveal the fault either.
     world.nodes[0].pulled[0] = 1;
     world.router_down = 1;
-    world.plan.neighbours = false;
+    Arc::make_mut(&mut world.plan).neighbours = false;
     assert_eq!(broken(&mut world, 10 * SECOND), Invariant::L2);
 }
 
@@ -372,7 +373,7 @@ fn a_takeover_that_takes_too_long_is_found() {
         world.random = SeededRandom::new(seed);
         // Without a neighbour the failure is detected only at deadtime, which leaves no time for a
         // slow start.
-        world.plan.neighbours = false;
+        Arc::make_mut(&mut world.plan).neighbours = false;
         world
             .nodes
             .iter_mut()
@@ -408,8 +409,7 @@ fn a_start_beside_a_dead_warm_service_and_one_that_is_left_behind_are_found() {
         );
     };
     let mut world = quiet(2);
-    world
-        .plan
+    Arc::make_mut(&mut world.plan)
         .settings
         .iter_mut()
         .for_each(|settings| settings.groups[0].warm = true);
@@ -429,8 +429,7 @@ fn a_start_beside_a_dead_warm_service_and_one_that_is_left_behind_are_found() {
     start(&mut world, 1);
     assert_eq!(now_broken(&world), Invariant::W1);
     let mut world = quiet(2);
-    world
-        .plan
+    Arc::make_mut(&mut world.plan)
         .settings
         .iter_mut()
         .for_each(|settings| settings.groups[0].warm = true);
@@ -472,9 +471,9 @@ fn fast_detection_without_an_arp_probe_is_found() {
 
 /// Creates a two-node cluster with one ping node.
 fn pinging() -> SimWorld {
-    let mut world = quiet(2);
-    world.plan.pinging(1);
-    let mut world = SimWorld::new(world.plan, 1, false);
+    let mut plan = Arc::unwrap_or_clone(quiet(2).plan);
+    plan.pinging(1);
+    let mut world = SimWorld::new(plan, 1, false);
     (0..2).for_each(|node| world.boot(node));
     world.run(30 * SECOND).unwrap();
     assert!(world.nodes[0].resources[0].holds);

@@ -4,6 +4,7 @@ use super::of_node;
 use crate::plan::SimHaresources;
 use crate::world::SimWorld;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use systole_config::edited_groups;
 use systole_supervisor::groups::{ChangeState, GroupHandle, ReplacedGroups};
 use systole_types::{ClusterSettings, GroupId, Input, Reconfiguration, ReloadRefusal};
@@ -121,12 +122,13 @@ impl SimWorld {
     pub(crate) fn read_haresources(&mut self, index: usize) -> ClusterSettings {
         let node = &mut self.nodes[index];
         let Some(haresources) = node.hands.written.clone() else {
-            return node.settings.clone();
+            return node.settings.as_ref().clone();
         };
 
         let settings = settings_with(&node.settings, &haresources);
-        node.settings.digest = settings.digest;
-        node.settings.failback = settings.failback;
+        let in_use = Arc::make_mut(&mut node.settings);
+        in_use.digest = settings.digest;
+        in_use.failback = settings.failback;
         node.hands.in_use = Some(haresources);
         self.reclassify_services(index);
         self.excuse_edit(index);

@@ -5,8 +5,7 @@ use systole_types::ThirdVoter;
 
 /// Creates a pair with a witness and two replicated groups, one on each node.
 fn replicated() -> SimWorld {
-    let mut plan = quiet(2)
-        .plan
+    let mut plan = Arc::unwrap_or_clone(quiet(2).plan)
         .witnessed_by(&ThirdVoter::Daemon(NodeName::new("wit").unwrap()));
     plan.settings
         .iter_mut()

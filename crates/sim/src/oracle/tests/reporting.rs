@@ -20,13 +20,11 @@ fn dead_service_reported_healthy_for_too_long_is_found() {
     assert_eq!(world.run(5 * SECOND).unwrap_err().invariant, Invariant::L14);
     // Now test an unreported failure of a service that already runs on the standby (a warm
     // service), which a failover relies on.
-    let mut world = quiet(2);
-    world
-        .plan
-        .settings
+    let mut plan = Arc::unwrap_or_clone(quiet(2).plan);
+    plan.settings
         .iter_mut()
         .for_each(|settings| settings.groups[0].warm = true);
-    let mut world = SimWorld::new(world.plan, 1, false);
+    let mut world = SimWorld::new(plan, 1, false);
     (0..2).for_each(|node| world.boot(node));
     world.run(20 * SECOND).unwrap();
     let standby = world
@@ -41,13 +39,11 @@ fn dead_service_reported_healthy_for_too_long_is_found() {
 #[test]
 fn a_group_that_leaves_where_a_person_has_put_it_is_found() {
     let back = |moved: bool| {
-        let mut world = quiet(2);
-        world
-            .plan
-            .settings
+        let mut plan = Arc::unwrap_or_clone(quiet(2).plan);
+        plan.settings
             .iter_mut()
             .for_each(|settings| settings.failback = Failback::On);
-        let mut world = SimWorld::new(world.plan, 1, false);
+        let mut world = SimWorld::new(plan, 1, false);
         (0..2).for_each(|node| world.boot(node));
         world.run(20 * SECOND).unwrap();
         if moved {
