@@ -98,7 +98,7 @@ pub struct Assessment {
 impl ReplicationObservation {
     /// Reads the state in a single query.
     pub fn take(session: &SqlSession) -> Result<ReplicationObservation> {
-        session.value(QUERY)
+        session.polled_value(QUERY)
     }
 
     /// Returns the address of the other end of the replication.

@@ -15,6 +15,8 @@ use crate::identity;
 pub use scram::WeakLogin;
 use scram::{ScramOnly, ScramOnlyTls};
 use serde::de::DeserializeOwned;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -26,7 +28,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::{MakeTlsConnect, NoTls, TlsConnect};
-use tokio_postgres::{Client, Config, SimpleQueryMessage};
+use tokio_postgres::{Client, Config, SimpleQueryMessage, Statement};
 
 /// The timeout of health checks. The daemon asks twice before it treats a server as hung.
 pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
@@ -103,8 +105,38 @@ impl Drop for ConnectionTask {
     }
 }
 
+/// A connection through the client library. The client is dropped first, so that the session ends
+/// without a request to close each statement.
+struct LibraryConnection {
+    client: Client,
+    /// The statements of [`SqlSession::polled_value`], by their expression.
+    prepared: RefCell<BTreeMap<&'static str, Statement>>,
+    task: ConnectionTask,
+}
+
+impl LibraryConnection {
+    /// Evaluates an expression to JSON, with a statement that is prepared at its first use.
+    async fn evaluate_prepared(
+        &self,
+        expression: &'static str,
+    ) -> std::result::Result<String, tokio_postgres::Error> {
+        let known = self.prepared.borrow().get(expression).cloned();
+        let statement = match known {
+            Some(statement) => statement,
+            None => {
+                let statement = self.client.prepare(&json_query(expression)).await?;
+                self.prepared
+                    .borrow_mut()
+                    .insert(expression, statement.clone());
+                statement
+            }
+        };
+        self.client.query_one(&statement, &[]).await?.try_get(0)
+    }
+}
+
 enum SqlTransport {
-    Library(Box<(Client, ConnectionTask)>),
+    Library(Box<LibraryConnection>),
     /// Runs queries through `psql`. Used when only OpenSSL supports the server's certificate, or
     /// only a replication connection slot is free.
     Psql {
@@ -213,8 +245,13 @@ impl SqlSession {
         let runtime = runtime.map_err(connection_error)?;
 
         let (client, task) = complete(&runtime, timeout, async { Ok(login.await) })??;
+        let connection = LibraryConnection {
+            client,
+            prepared: RefCell::default(),
+            task: ConnectionTask { runtime, task },
+        };
         Ok(SqlSession {
-            transport: SqlTransport::Library(Box::new((client, ConnectionTask { runtime, task }))),
+            transport: SqlTransport::Library(Box::new(connection)),
             timeout,
         })
     }
@@ -242,9 +279,19 @@ impl SqlSession {
 
     /// Evaluates an expression, or a query with one column and at most one row.
     pub fn value<T: DeserializeOwned>(&self, expression: &str) -> Result<T> {
-        Ok(serde_json::from_str(&self.last_value(&format!(
-            "SELECT coalesce(to_jsonb(({expression})), 'null')"
-        ))?)?)
+        let json = self.last_value(&json_query(expression))?;
+        Ok(serde_json::from_str(&json)?)
+    }
+
+    /// Like [`SqlSession::value`], for an expression that is evaluated many times a second. The
+    /// server plans it only once, because planning costs it far more than the evaluation.
+    pub fn polled_value<T: DeserializeOwned>(&self, expression: &'static str) -> Result<T> {
+        let SqlTransport::Library(library) = &self.transport else {
+            return self.value(expression);
+        };
+        let exchange = library.evaluate_prepared(expression);
+        let json = complete(&library.task.runtime, self.timeout, exchange)?;
+        Ok(serde_json::from_str(&json)?)
     }
 
     /// Deserialises a query's single row by column name.
@@ -267,8 +314,8 @@ impl SqlSession {
     fn last_value(&self, sql: &str) -> Result<String> {
         match &self.transport {
             SqlTransport::Library(library) => {
-                let (client, ConnectionTask { runtime, .. }) = &**library;
-                let messages = complete(runtime, self.timeout, client.simple_query(sql))?;
+                let exchange = library.client.simple_query(sql);
+                let messages = complete(&library.task.runtime, self.timeout, exchange)?;
                 let value = messages.iter().rev().find_map(|message| match message {
                     SimpleQueryMessage::Row(row) => row.try_get(0).ok()?,
                     _ => None,
@@ -286,6 +333,10 @@ impl SqlSession {
             }
         }
     }
+}
+
+fn json_query(expression: &str) -> String {
+    format!("SELECT coalesce(to_jsonb(({expression})), 'null')::text")
 }
 
 fn connection_error(error: io::Error) -> Error {
