@@ -10,6 +10,7 @@ mod container;
 mod contract;
 mod definition;
 pub mod digest;
+mod due_checks;
 mod engine;
 mod error;
 mod firewall;

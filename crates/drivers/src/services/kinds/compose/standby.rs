@@ -3,13 +3,14 @@
 
 use super::container::Container;
 use super::digest::{AppliedProject, ProjectDigest, ServiceDigest, hash};
+use super::due_checks::DueChecks;
 use super::error::{ComposeError, Result};
 use super::model::ProjectModel;
 use super::{ComposeProject, cli, observation, processes, settings};
 use crate::network::kernel;
 use crate::process::ProcessLock;
 use crate::services::agent::preflight::AbsentDependencies;
-use crate::task::poll_until;
+use crate::task::{now, poll_until};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_io::files;
@@ -19,8 +20,6 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a daemon that has just started waits for the active node's digest.
 const FIRST_DIGEST: Duration = Duration::from_secs(6);
 const POLL: Duration = Duration::from_millis(100);
-/// A failure counts when a second check confirms it.
-const CHECKS_AFTER_CHANGE: u8 = 2;
 /// A node that sends this many digests without an [`AppliedProject`] runs an older version.
 const OLDER_AFTER_DIGESTS: u8 = 3;
 
@@ -67,7 +66,7 @@ pub(super) struct StandbyState {
     created_from: Option<u32>,
     /// The ID of each container, and whether it ran, when they were last observed.
     observed: Vec<(String, bool)>,
-    checks_due: u8,
+    checks: DueChecks,
 }
 
 impl StandbyState {
@@ -108,7 +107,7 @@ impl ComposeProject {
     pub fn set_role(&self, role: ProjectRole) {
         let mut state = self.standby.lock();
         if std::mem::replace(&mut state.role, role) != role {
-            state.checks_due = CHECKS_AFTER_CHANGE;
+            state.checks.request();
             state.definition = None;
             state.is_outdated = false;
         }
@@ -116,13 +115,12 @@ impl ComposeProject {
 
     /// Returns whether something has changed since the last checks.
     pub fn is_check_due(&self) -> bool {
-        self.standby.lock().checks_due > 0
+        self.standby.lock().checks.is_due(now())
     }
 
     /// Counts a check that begins.
     pub fn begin_check(&self) {
-        let mut state = self.standby.lock();
-        state.checks_due = state.checks_due.saturating_sub(1);
+        self.standby.lock().checks.begin();
     }
 
     fn id(&self) -> u32 {
@@ -174,9 +172,14 @@ impl ComposeProject {
             .map(|one| (one.id.clone(), one.state.running));
         let observed: Vec<_> = observed.collect();
         let mut state = self.standby.lock();
-        if state.observed != observed {
-            state.observed = observed;
-            state.checks_due = CHECKS_AFTER_CHANGE;
+        if state.observed == observed {
+            return;
+        }
+        state.observed = observed;
+        match state.role {
+            ProjectRole::Active => state.checks.request_after_update(now()),
+            // A container that runs here writes to the mirrored files.
+            ProjectRole::Standby | ProjectRole::Idle => state.checks.request(),
         }
     }
 
@@ -230,11 +233,11 @@ impl ComposeProject {
         state.digests_without_applied = state.digests_without_applied.saturating_add(1);
         if state.digests_without_applied == OLDER_AFTER_DIGESTS {
             state.applied = None;
-            state.checks_due = CHECKS_AFTER_CHANGE;
+            state.checks.request();
         }
         if state.active.as_ref() != Some(digest) {
             state.active = Some(digest.clone());
-            state.checks_due = CHECKS_AFTER_CHANGE;
+            state.checks.request_after_update(now());
         }
     }
 
@@ -250,7 +253,7 @@ impl ComposeProject {
         state.is_outdated |= is_new_definition;
         if is_new_definition || state.applied.as_ref() != Some(&applied.digest) {
             state.applied = Some(applied.digest.clone());
-            state.checks_due = CHECKS_AFTER_CHANGE;
+            state.checks.request_after_update(now());
         }
     }
 
