@@ -47,6 +47,7 @@ impl DueChecks {
         });
     }
 
+    /// Returns whether a check is left, and no update holds it back.
     pub fn is_due(&self, now: Moment) -> bool {
         let Some(update) = self.update else {
             return self.count > 0;
