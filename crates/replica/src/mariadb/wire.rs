@@ -5,12 +5,12 @@
 
 use super::error::{Error, Result};
 use crate::tls::{self, ClientStream};
+use mysql_common::auth::plugins::mysql_native_password::scramble_native;
 use mysql_common::constants::CapabilityFlags as Capabilities;
 use mysql_common::io::ParseBuf;
 use mysql_common::packets::{AuthPlugin, HandshakeResponse, SslRequest};
 use mysql_common::proto::MySerialize;
 use mysql_common::proto::sync_framed::MySyncFramed;
-use mysql_common::scramble::scramble_native;
 use rustls::pki_types::CertificateDer;
 use std::io::{Read, Write};
 

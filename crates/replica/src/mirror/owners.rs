@@ -137,7 +137,7 @@ impl OwnerMap {
             return Ok(stored.map_or(Ok(()), |_| files::remove(&path))?);
         }
 
-        let bytes = postcard::to_extend(&Vec::from_iter(self.orphans.values()), Vec::new())
+        let bytes = postcard::to_vec(&Vec::from_iter(self.orphans.values()))
             .map_err(io::Error::other)
             .context("write", &path)?;
         if stored.as_ref() != Some(&bytes) {

@@ -49,7 +49,7 @@ fn open_shared(parent: &OpenDirectory, name: &OsStr) -> rusqlite::Result<Connect
     // A read-only connection could not recover from a crash, and would leave its sidecars behind.
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NOFOLLOW;
     let has_log = log_of(parent, name).is_some();
-    let database = Connection::open_with_flags(Path::new("/").join(name), flags)?;
+    let mut database = Connection::open_with_flags(Path::new("/").join(name), flags)?;
 
     database.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, has_log)?;
     database.busy_handler(Some(|attempts| {

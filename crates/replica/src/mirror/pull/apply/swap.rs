@@ -42,7 +42,7 @@ impl DatabaseSwap {
     }
 
     fn record(&self, spares: &OpenDirectory) -> io::Result<()> {
-        let bytes = postcard::to_extend(self, Vec::new()).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(self).map_err(io::Error::other)?;
         let draft = spares.at("draft");
         let mut file = File::create(&draft)?;
         file.write_all(&bytes)?;
