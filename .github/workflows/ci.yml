@@ -40,7 +40,7 @@ jobs:
           init-shell: none
       - uses: dtolnay/rust-toolchain@master
         with:
-          toolchain: "1.95"
+          toolchain: "1.100"
           components: clippy, rustfmt
       - name: Cache the programs of the released versions
         uses: actions/cache@v4

@@ -125,8 +125,8 @@ pub(crate) struct DigestText {
 impl DigestText {
     fn of_bytes(digest: &[u8]) -> Self {
         let mut text = [0; DIGEST_MAX];
-        for (two, byte) in text.chunks_exact_mut(2).zip(digest) {
-            two.copy_from_slice(&[hex_digit(byte >> 4), hex_digit(byte & 0xf)]);
+        for (two, byte) in text.as_chunks_mut().0.iter_mut().zip(digest) {
+            *two = [hex_digit(byte >> 4), hex_digit(byte & 0xf)];
         }
         DigestText {
             text,

@@ -184,14 +184,15 @@ fn decoded(bytes: &[u8], kind: FileKind) -> Result<Zeroizing<Vec<u8>>, EncodingE
                 .to_vec(),
         ));
     };
-    let units = bytes.chunks_exact(2).map(|pair| read([pair[0], pair[1]]));
+    let (pairs, odd_byte) = bytes.as_chunks();
+    let units = pairs.iter().copied().map(read);
     // Allocate once: growing the buffer would leave copies of secrets in freed memory.
     let mut text = Zeroizing::new(Vec::with_capacity(bytes.len() * 2));
     for letter in char::decode_utf16(units).skip_while(|letter| *letter == Ok('\u{feff}')) {
         let letter = letter.map_err(|_| EncodingError::InvalidUtf16)?;
         text.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
     }
-    if bytes.len() % 2 == 1 || text.contains(&0) {
+    if !odd_byte.is_empty() || text.contains(&0) {
         return Err(EncodingError::InvalidUtf16);
     }
     Ok(text)

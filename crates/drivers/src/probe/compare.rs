@@ -72,7 +72,7 @@ pub enum Mismatch {
 #[error("{service}: {mismatch}")]
 pub struct VerifyError {
     pub service: String,
-    pub mismatch: Mismatch,
+    pub mismatch: Box<Mismatch>,
 }
 
 fn expectation(regression: Regression, expected: Answer) -> String {
@@ -230,7 +230,7 @@ impl Verification<'_> {
                 allowance =
                     allowance.saturating_sub((attempt.elapsed() + RETRY_PAUSE).min(ATTEMPT_MAX));
                 if allowance.is_zero() || is_silent {
-                    let mismatch = self.with_cause(mismatch, &sockets);
+                    let mismatch = Box::new(self.with_cause(mismatch, &sockets));
                     return Err(VerifyError {
                         service: agent.public_name().to_owned(),
                         mismatch,

@@ -180,8 +180,8 @@ fn socket_in_state(line: &str, state: &str) -> Option<(SocketAddr, String)> {
         8 => Ipv4Addr::from(part(0)?.to_ne_bytes()).into(),
         _ => {
             let mut bytes = [0; 16];
-            for (at, to) in bytes.chunks_exact_mut(4).enumerate() {
-                to.copy_from_slice(&part(at)?.to_ne_bytes());
+            for (at, to) in bytes.as_chunks_mut().0.iter_mut().enumerate() {
+                *to = part(at)?.to_ne_bytes();
             }
             Ipv6Addr::from(bytes).to_canonical()
         }

@@ -155,11 +155,9 @@ fn ipv6(
 /// zero checksum field.
 fn checksum(from: Ipv6Addr, to: Ipv6Addr, icmp: &[u8]) -> u16 {
     let words = [&from.octets()[..], &to.octets()[..], icmp];
-    let pairs = words.iter().flat_map(|part| part.chunks_exact(2));
+    let pairs = words.iter().flat_map(|part| part.as_chunks().0);
     let sum = pairs.fold(icmp.len() as u32 + u32::from(ICMPV6), |sum, pair| {
-        sum + pair
-            .iter()
-            .fold(0, |word, byte| word << 8 | u32::from(*byte))
+        sum + u32::from(u16::from_be_bytes(*pair))
     });
     let folded = (sum & 0xffff) + (sum >> 16);
     !((folded & 0xffff) + (folded >> 16)) as u16

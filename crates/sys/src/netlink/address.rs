@@ -204,7 +204,7 @@ mod tests {
                        00";
 
     fn bytes(hex: &str) -> Vec<u8> {
-        let digits = hex.as_bytes().chunks_exact(2);
+        let digits = hex.as_bytes().as_chunks::<2>().0.iter();
         digits
             .map(|two| u8::from_str_radix(std::str::from_utf8(two).unwrap(), 16).unwrap())
             .collect()

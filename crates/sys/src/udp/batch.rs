@@ -54,7 +54,8 @@ impl DatagramBatch {
         // SAFETY: `mmsghdr` is a plain C struct of integers and pointers, for which all-zero bytes
         // are valid.
         let mut headers: [libc::mmsghdr; DATAGRAMS] = unsafe { std::mem::zeroed() };
-        let rooms = self.bytes.chunks_exact_mut(ROOM).zip(&mut parts);
+        let (rooms, _) = self.bytes.as_chunks_mut::<ROOM>();
+        let rooms = rooms.iter_mut().zip(&mut parts);
         for ((header, (room, part)), (sender, control)) in headers
             .iter_mut()
             .zip(rooms)
@@ -105,7 +106,8 @@ impl DatagramBatch {
     pub(super) fn datagrams(
         &self,
     ) -> impl Iterator<Item = (&[u8], Option<u64>, Option<SocketAddr>)> {
-        let rooms = self.bytes.chunks_exact(ROOM).zip(&self.envelopes);
+        let (rooms, _) = self.bytes.as_chunks::<ROOM>();
+        let rooms = rooms.iter().zip(&self.envelopes);
         rooms.map(|(room, envelope)| {
             (
                 room.get(..envelope.len).unwrap_or(room),

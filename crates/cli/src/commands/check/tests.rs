@@ -137,7 +137,7 @@ fn fix_writes_and_keeps_the_old_files() {
     );
     assert!(!at("authkeys.before-fix").exists() && !at("ha.cf.new").exists());
     let before = fs::metadata(at("haresources")).unwrap().modified().unwrap();
-    check(root.path(), true);
+    assert_ne!(check(root.path(), true), ExitCode::from(2));
     assert_eq!(
         fs::metadata(at("haresources")).unwrap().modified().unwrap(),
         before,

@@ -108,17 +108,16 @@ pub fn run(
 
 /// Lets systemd restart a server that hangs, because a load balancer then sends no clients here.
 async fn feed_watchdog() -> Infallible {
-    let (Ok(Some(systemd)), Some(timeout)) = (
-        SystemdNotifier::from_environment(),
-        SystemdNotifier::watchdog(),
-    ) else {
-        return std::future::pending().await;
-    };
-    loop {
-        // A message that a busy systemd does not take is made up for by the next.
-        let _ = systemd.send(&[SystemdMessage::Watchdog]);
-        tokio::time::sleep(timeout / 4).await;
+    if let Ok(Some(systemd)) = SystemdNotifier::from_environment()
+        && let Some(timeout) = SystemdNotifier::watchdog()
+    {
+        loop {
+            // A message that a busy systemd does not take is made up for by the next.
+            let _ = systemd.send(&[SystemdMessage::Watchdog]);
+            tokio::time::sleep(timeout / 4).await;
+        }
     }
+    std::future::pending().await
 }
 
 fn listen(place: SocketAddr, anywhere: bool) -> io::Result<TcpListener> {

@@ -11,11 +11,11 @@ use systole_protocol::text::{clean, several};
 #[derive(Debug, thiserror::Error)]
 pub enum ProjectProblem {
     #[error("the images of {0} cannot be compared: {1}")]
-    ImagesUnknown(PathBuf, ComposeError),
+    ImagesUnknown(PathBuf, Box<ComposeError>),
     #[error("the containers of {0} are not ready for a failover: {1}")]
-    ContainersNotReady(PathBuf, ComposeError),
+    ContainersNotReady(PathBuf, Box<ComposeError>),
     #[error("the volumes of {0} cannot be checked: {1}")]
-    VolumesUnknown(PathBuf, ComposeError),
+    VolumesUnknown(PathBuf, Box<ComposeError>),
     #[error(
         "a failover would lose data: {}. Or declare it with `#@ compose: disposable=NAME` or `shared=NAME`",
         .0.join(". ")
@@ -53,9 +53,11 @@ impl ComposeProject {
         let directory = self.directory.clone();
         match self.prepare_containers(owner, absent, usable).await {
             Err(error @ ComposeError::NoReport) => {
-                Err(ProjectProblem::ImagesUnknown(directory, error))
+                Err(ProjectProblem::ImagesUnknown(directory, error.into()))
             }
-            Err(error) if usable => Err(ProjectProblem::ContainersNotReady(directory, error)),
+            Err(error) if usable => {
+                Err(ProjectProblem::ContainersNotReady(directory, error.into()))
+            }
             _ => Ok(()),
         }
     }
@@ -99,7 +101,7 @@ impl ComposeProject {
             Err(ComposeError::NoContainers(_) | ComposeError::Unreachable(_)) => return None,
             Err(error) => {
                 let directory = self.directory.clone();
-                return Some(Err(ProjectProblem::VolumesUnknown(directory, error)));
+                return Some(Err(ProjectProblem::VolumesUnknown(directory, error.into())));
             }
         };
 
