@@ -10,9 +10,10 @@
 //! - `measure`, `status`: outages, address ownership and the daemon's own status.
 //! - `namespace`, `process`, `scratch`, `stop`: process control and cleanup.
 //! - `legacy`, `minio`: third-party servers to test against.
-//! - `permit`, `skip`: scheduling and skipping of tests.
+//! - `built`, `permit`, `skip`: the programs under test, and the scheduling and skipping of tests.
 #![forbid(unsafe_code)]
 
+mod built;
 mod client;
 pub mod demo;
 mod lab;
@@ -33,6 +34,7 @@ mod stop;
 #[cfg(feature = "testing")]
 pub mod throwaway;
 
+pub use built::built_program;
 pub use client::LabClient;
 pub use demo::{DemoOptions, demo};
 pub use lab::Lab;

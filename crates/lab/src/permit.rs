@@ -3,6 +3,7 @@
 //!
 //! Tests run in many processes, so a permit consists of file locks, which end with their process.
 
+use crate::built::build_directory;
 use std::cell::Cell;
 use std::fs::{File, TryLockError};
 use std::io;
@@ -42,20 +43,19 @@ impl TestPermit {
     /// Waits until the CPUs have capacity for another test. One test per CPU is always admitted,
     /// regardless of load.
     pub fn take() -> TestPermit {
-        TestPermit::beside_program(PermitKind::Shared)
+        TestPermit::in_this_build(PermitKind::Shared)
     }
 
     /// Waits until no other test runs or waits, and returns an exclusive permit. For tests that
     /// measure time or load the machine.
     pub fn alone() -> TestPermit {
-        TestPermit::beside_program(PermitKind::Alone)
+        TestPermit::in_this_build(PermitKind::Alone)
     }
 
-    /// All test programs of a build lie in one directory, so that is where the locks are.
+    /// The locks are in the directory that all test programs of a build share.
     #[expect(clippy::expect_used, reason = "only tests take permits")]
-    fn beside_program(kind: PermitKind) -> TestPermit {
-        let program = std::env::current_exe().expect("the test program has no path");
-        TestPermit::of(kind, &program.with_file_name("")).expect("cannot lock a test permit")
+    fn in_this_build(kind: PermitKind) -> TestPermit {
+        TestPermit::of(kind, &build_directory()).expect("cannot lock a test permit")
     }
 
     fn of(kind: PermitKind, directory: &Path) -> io::Result<TestPermit> {

@@ -17,8 +17,7 @@ fn program() -> PathBuf {
     if let Some(measured) = std::env::var_os("SYSTOLE_PROGRAM") {
         return measured.into();
     }
-    let test = std::env::current_exe().unwrap();
-    test.parent().unwrap().with_file_name("systole")
+    systole_lab::built_program("systole")
 }
 
 fn configure(directory: &Path, groups: u8) {

@@ -6,13 +6,7 @@ use std::process::Command;
 
 #[test]
 fn a_missing_cluster_is_stopped_and_every_other_verb_names_it() {
-    // Cargo's variable for this path has a hyphen in its name, and is lost if a shell script wraps
-    // the compiler.
-    let executable = std::env::current_exe()
-        .unwrap()
-        .parent()
-        .unwrap()
-        .with_file_name("systole-replica");
+    let executable = systole_lab::built_program("systole-replica");
     let cause = "there is no PostgreSQL cluster in /etc/postgresql/99/none";
     for (arguments, code, expected) in [
         ("postgresql 99/none status", 3, "stopped"),

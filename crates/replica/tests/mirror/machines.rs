@@ -196,11 +196,7 @@ fn driver() -> PathBuf {
     if let Some(measured) = std::env::var_os("SYSTOLE_PROGRAM") {
         return Path::new(&measured).with_file_name("systole-replica");
     }
-    std::env::current_exe()
-        .unwrap()
-        .parent()
-        .unwrap()
-        .with_file_name("systole-replica")
+    systole_lab::built_program("systole-replica")
 }
 
 /// Returns alpha and beta, before any setup.

@@ -158,7 +158,7 @@ const ALLOWED_IN_TESTS: [(&str, &[&str]); 6] = [
     ("crates/replica", &["lab"]),
     ("crates/seeds", &["supervisor"]),
     ("crates/host", &["core", "drivers"]),
-    ("crates/rehearse", &["sys"]),
+    ("crates/rehearse", &["sys", "lab"]),
     (
         "crates/systole",
         &[
