@@ -6,9 +6,11 @@
 use crate::cluster::Cluster;
 use crate::group::{GroupState, Interruption, StopReason};
 use std::time::Duration;
-use systole_types::api::job::{Job, JobKind};
+use systole_types::api::job::{GroupCondition, Job, JobKind};
+use systole_types::api::network::ArpProbeMode;
 use systole_types::api::output::Output;
 use systole_types::names::GroupId;
+use systole_types::settings::rules::Rules;
 
 /// The longest stall after which a group only loses its addresses instead of being stopped. After a
 /// longer stall the services may not resume correctly, and the peer may have rebooted.
@@ -41,6 +43,28 @@ impl Cluster {
             {
                 self.give_up(index, &StopReason::AddressesExpired);
             }
+        }
+    }
+
+    /// Gives up a group whose addresses a new hands process has not found, if the peer is silent.
+    ///
+    /// Without a quorum, only those addresses kept the peer from taking over. Restarting the group
+    /// would add them unchecked, whereas a new start waits for ARP probes.
+    pub(super) fn give_up_if_addresses_lost(&mut self, index: usize, found: GroupCondition) {
+        let group = &self.groups[index];
+        let are_lost = matches!(found, GroupCondition::Stopped | GroupCondition::Partial);
+        if !are_lost || group.hold().is_none() || self.maintenance.covers(group.settings.id) {
+            return;
+        }
+
+        let relies_on_probes = group.settings.probe == ArpProbeMode::On
+            && !self.quorum.lease(&self.settings).is_needed();
+        let is_peer_silent = self
+            .context()
+            .partner()
+            .is_some_and(|peer| !peer.is_alive());
+        if relies_on_probes && is_peer_silent && self.settings.rules.include(Rules::LateEvidence) {
+            self.give_up(index, &StopReason::Interrupted);
         }
     }
 

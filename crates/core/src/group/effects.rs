@@ -47,6 +47,7 @@ impl Cluster {
             };
             let lost_job = self.groups[index].job;
             self.give_up_if_addresses_disabled(index);
+            self.give_up_if_addresses_lost(index, condition);
             if self.groups[index].job != lost_job && self.settings.rules.include(Rules::OneWayLoss)
             {
                 // The group is released only by the result of this stop, for which the guard waits too.

@@ -3,7 +3,7 @@
 
 use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
 use systole_types::status::{NodeStatus, PeerProblem};
-use systole_types::{ArpProbeMode, Event, Input, LinkName, RejectReason};
+use systole_types::{ArpProbeMode, ArpProbeResult, Event, Input, LinkName, RejectReason};
 
 fn world(probe: ArpProbeMode) -> TestCluster {
     let mut world = TestCluster::new(&["a", "b"]);
@@ -105,4 +105,51 @@ fn no_one_way_link_is_reported_just_after_startup() {
         heard.contains(&None) && heard.ends_with(&[Some(true)]) && !heard.contains(&Some(false)),
         "{heard:?}"
     );
+}
+
+/// Only ARP probes hold back a peer that cannot read our heartbeats, and a hung hands process
+/// lets the address expire.
+#[test]
+fn restarted_hands_process_does_not_restore_an_address_that_a_silent_peer_has_taken() {
+    let answered = ArpProbeResult::Answered {
+        address: "192.0.2.36".into(),
+        by: "02:00:00:00:00:0b".into(),
+        serves: Some(true),
+    };
+
+    for has_wrong_key in [true, false] {
+        let mut world = world(ArpProbeMode::On);
+        world.settle(secs(30));
+        world.arp_result = Some(answered.clone());
+        if has_wrong_key {
+            world.wrong_key.insert(name("b"));
+        } else {
+            world.partition("a", "b", true);
+        }
+        world.run(secs(30));
+        assert!(world.serves("a"));
+
+        world.input("a", Input::HandsDown);
+        world.node("a").runs = false;
+        world.arp_result = Some(ArpProbeResult::Silent);
+        world.until(secs(30), "b takes over", |w| w.serves("b"));
+
+        world.arp_result = Some(answered.clone());
+        world.finish_inspection("a");
+        world.run(secs(30));
+        assert_eq!(world.active_nodes(), ["b"], "wrong key: {has_wrong_key}");
+    }
+}
+
+#[test]
+fn restarted_hands_process_restores_the_group_of_a_node_whose_peer_is_off() {
+    let mut world = world(ArpProbeMode::On);
+    world.settle(secs(30));
+    world.power_cut("b");
+    world.run(secs(30));
+
+    world.input("a", Input::HandsDown);
+    world.node("a").runs = false;
+    world.finish_inspection("a");
+    world.until(secs(2), "a serves again", |w| w.serves("a"));
 }
