@@ -62,8 +62,13 @@ impl AddressLeases {
 
     /// Checks that a start job may add the addresses. Fails if one of their leases has expired.
     pub fn admit(&mut self, specs: &[AddressSpec]) -> Result<(), NetworkError> {
-        self.granted_ns
-            .retain(|ip, granted| granted.is_some() || specs.iter().all(|spec| spec.ip != *ip));
+        // The job implies a lease, also for an adopted address that has not been renewed.
+        for spec in specs {
+            if self.granted_ns.get(&spec.ip) == Some(&None) {
+                self.granted_ns.remove(&spec.ip);
+            }
+        }
+
         let Some(AddressSpec { ip, .. }) = specs.iter().find(|spec| !self.may_add(spec.ip)) else {
             return Ok(());
         };
