@@ -1,7 +1,7 @@
 //! Rate-limits repeated log lines: three pass within ten seconds, and the rest are summarised in
 //! one line.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use systole_protocol::bridge::LogLevel;
 
@@ -15,72 +15,71 @@ const WATCHED: usize = 64;
 /// Counts recent log lines, so that frequent repeats can be suppressed.
 #[derive(Debug, Default)]
 pub struct RepeatLimiter {
-    seen: BTreeMap<(LogLevel, String), RepeatCount>,
+    /// Oldest first, so windows end at the front.
+    seen: VecDeque<WatchedLine>,
 }
 
 #[derive(Debug)]
-struct RepeatCount {
+struct WatchedLine {
+    level: LogLevel,
+    text: String,
     since: Instant,
     times: u64,
+}
+
+impl WatchedLine {
+    fn is_suppressed(&self) -> bool {
+        self.times > BURST
+    }
+
+    fn summary(&self) -> String {
+        let more = self.times - BURST;
+        let plural = if more == 1 { "" } else { "s" };
+        format!("(repeated {more} more time{plural}) {}", self.text)
+    }
 }
 
 impl RepeatLimiter {
     /// Counts a log line, and returns false if it has been repeated too often to be written.
     pub fn pass(&mut self, now: Instant, level: LogLevel, text: &str) -> bool {
-        let key = (level, text.to_owned());
-        if let Some(seen) = self.seen.get_mut(&key) {
-            seen.times += 1;
-            return seen.times <= BURST;
+        let is_same = |line: &&mut WatchedLine| line.level == level && line.text == text;
+        if let Some(line) = self.seen.iter_mut().find(is_same) {
+            line.times += 1;
+            return !line.is_suppressed();
         }
+
         if self.seen.len() >= WATCHED {
             // Evict only a line without suppressed repeats. If there is none, the new line passes
             // untracked.
-            let oldest = self
-                .seen
-                .iter()
-                .filter(|(_, s)| s.times <= BURST)
-                .min_by_key(|(_, s)| s.since);
-            match oldest.map(|(key, _)| key.clone()) {
-                Some(oldest) => self.seen.remove(&oldest),
-                None => return true,
+            let Some(oldest) = self.seen.iter().position(|line| !line.is_suppressed()) else {
+                return true;
             };
+            self.seen.remove(oldest);
         }
-        self.seen.insert(
-            key,
-            RepeatCount {
-                since: now,
-                times: 1,
-            },
-        );
+        self.seen.push_back(WatchedLine {
+            level,
+            text: text.to_owned(),
+            since: now,
+            times: 1,
+        });
         true
     }
 
     /// Closes expired windows, and returns a summary for each that suppressed lines.
     pub fn due(&mut self, now: Instant) -> Vec<(LogLevel, String)> {
+        let is_over = |line: &mut WatchedLine| now.saturating_duration_since(line.since) >= WINDOW;
         let mut summaries = Vec::new();
-        self.seen.retain(|(level, text), seen| {
-            let over = now.saturating_duration_since(seen.since) >= WINDOW;
-            if over && seen.times > BURST {
-                let more = seen.times - BURST;
-                summaries.push((
-                    *level,
-                    format!(
-                        "(repeated {more} more time{}) {text}",
-                        if more == 1 { "" } else { "s" }
-                    ),
-                ));
+        while let Some(line) = self.seen.pop_front_if(is_over) {
+            if line.is_suppressed() {
+                summaries.push((line.level, line.summary()));
             }
-            !over
-        });
+        }
         summaries
     }
 
     /// Returns when [`RepeatLimiter::due`] next has a summary.
     pub fn next_due(&self) -> Option<Instant> {
-        self.seen
-            .values()
-            .filter(|seen| seen.times > BURST)
-            .map(|seen| seen.since + WINDOW)
-            .min()
+        let oldest = self.seen.iter().find(|line| line.is_suppressed())?;
+        Some(oldest.since + WINDOW)
     }
 }

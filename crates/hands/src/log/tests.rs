@@ -8,7 +8,7 @@ use crate::tests::startup_message;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use systole_drivers::task::Locked;
 use systole_drivers::testing::{LONG, block_until};
 use systole_protocol::bridge::LogLevel;
@@ -110,6 +110,28 @@ fn a_repeated_line_is_held_back_and_counted() {
     assert!(
         limit.pass(begun + limit::WINDOW, LogLevel::Info, "again"),
         "a new window begins"
+    );
+}
+
+#[test]
+fn a_flood_of_different_lines_does_not_evict_a_repeat_count() {
+    let mut limit = limit::RepeatLimiter::default();
+    let begun = Instant::now();
+    limit.pass(begun, LogLevel::Info, "once");
+    let later = begun + Duration::from_secs(1);
+    for _ in 0..4 {
+        limit.pass(later, LogLevel::Warn, "again");
+    }
+
+    for number in 0..1000 {
+        assert!(limit.pass(later, LogLevel::Info, &format!("group {number}")));
+    }
+
+    assert_eq!(limit.next_due(), Some(later + limit::WINDOW));
+    assert!(limit.due(begun + limit::WINDOW).is_empty());
+    assert_eq!(
+        limit.due(later + limit::WINDOW),
+        [(LogLevel::Warn, "(repeated 1 more time) again".to_owned())]
     );
 }
 
