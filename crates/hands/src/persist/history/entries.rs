@@ -33,8 +33,39 @@ struct MergeableEntry {
     number: u64,
     last_ms: u64,
     sentence: String,
-    groups: Vec<String>,
+    groups: GroupNames,
     times: u32,
+}
+
+/// The groups of one entry. A failover can add thousands, and each is looked up first.
+#[derive(Debug, Default)]
+struct GroupNames {
+    in_order: Vec<String>,
+    sorted: BTreeSet<String>,
+}
+
+impl GroupNames {
+    fn contains(&self, group: &str) -> bool {
+        self.sorted.contains(group)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.in_order.is_empty()
+    }
+
+    fn push(&mut self, group: String) {
+        self.sorted.insert(group.clone());
+        self.in_order.push(group);
+    }
+
+    fn remove(&mut self, group: &str) {
+        self.sorted.remove(group);
+        self.in_order.retain(|other| other != group);
+    }
+
+    fn summary(&self) -> String {
+        several(self.in_order.iter().map(String::as_str))
+    }
 }
 
 impl HistoryEntries {
@@ -125,14 +156,14 @@ impl HistoryEntries {
                 number: self.newest(),
                 last_ms: at_ms,
                 sentence,
-                groups: Vec::new(),
+                groups: GroupNames::default(),
                 times,
             });
         }
         if let Some(before) = before
             && times > 2
         {
-            self.open[before].groups.retain(|other| *other != group);
+            self.open[before].groups.remove(&group);
             self.rewrite(before);
         }
         self.open[at].groups.push(group);
@@ -159,10 +190,7 @@ impl HistoryEntries {
             self.entries.remove(at);
             return;
         }
-        let text = clean(
-            &sentence.replacen(GROUP, &several(groups.iter().map(String::as_str)), 1),
-            TEXT,
-        );
+        let text = clean(&sentence.replacen(GROUP, &groups.summary(), 1), TEXT);
         self.entries[at].text = if *times > 2 {
             format!("{text} ({times} times so far)")
         } else {
