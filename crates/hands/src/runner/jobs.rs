@@ -35,7 +35,8 @@ impl GroupRunner {
             .shared
             .supervise(|supervisor| JobProcedure::new(supervisor, self.handle, &job, now()));
         self.forward_before(&job).await;
-        let work = self.work(job.kind, job.with.as_ref(), procedure);
+        // This future is large, and each function that passes it on would reserve space for a copy.
+        let work = Box::pin(self.work(job.kind, job.with.as_ref(), procedure));
         let outcome = if job.voluntary {
             self.stop_voluntarily(work).await
         } else {
