@@ -23,15 +23,22 @@ const STATE: &str = "/var/lib/heartbeat";
 
 /// Installs the version whose `systole` executable is `program`. A running daemon is not affected.
 pub fn install(member: &TestNode, program: &str) {
+    if program == TODAY {
+        return install_with_daemon(member, Path::new(program), &crate::support::systoled());
+    }
+
     copy_executable(member, Path::new(program), "/var/systole");
     link_command(member, "systole", "/var/systole");
-    if program == TODAY {
-        copy_executable(member, &crate::support::systoled(), "/var/systoled");
-        link_command(member, "systoled", "/var/systoled");
-    } else {
-        // The `systole` of every released version contains its daemon.
-        link_command(member, "systoled", "/var/systole");
-    }
+    // The `systole` of every released version contains its daemon.
+    link_command(member, "systoled", "/var/systole");
+}
+
+/// Installs a build whose daemon is a separate executable, as in the package.
+pub fn install_with_daemon(member: &TestNode, systole: &Path, systoled: &Path) {
+    copy_executable(member, systole, "/var/systole");
+    link_command(member, "systole", "/var/systole");
+    copy_executable(member, systoled, "/var/systoled");
+    link_command(member, "systoled", "/var/systoled");
 }
 
 fn copy_executable(member: &TestNode, source: &Path, destination: &str) {

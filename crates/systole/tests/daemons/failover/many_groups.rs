@@ -2,6 +2,7 @@
 //! `SYSTOLE_PROGRAM` to the path of an optimised build.
 
 use crate::pair::{TestNode, pair_with};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use systole_lab::TestPermit;
 
@@ -41,9 +42,10 @@ fn processor_time(node: &TestNode) -> [f64; 2] {
 fn measure(groups: usize) {
     let mut pair = pair_with(HA_CF);
     pair.write("haresources", &haresources(groups), 0o644);
-    if let Ok(program) = std::env::var("SYSTOLE_PROGRAM") {
+    if let Some(program) = std::env::var_os("SYSTOLE_PROGRAM").map(PathBuf::from) {
+        let daemon = program.with_file_name("systoled");
         for node in pair.both() {
-            crate::upgrade::install(node, &program);
+            crate::upgrade::install_with_daemon(node, &program, &daemon);
         }
     }
     pair.alpha.start();
