@@ -422,4 +422,15 @@ impl TestNode {
     pub fn hands(&self) -> Vec<u32> {
         self.node.pids(LabProcessInfo::is_hands).unwrap()
     }
+
+    /// Kills the hands process, and keeps the heart process from starting another one.
+    pub fn keep_hands_down(&self) {
+        self.sh("mount -o remount,bind,noexec /opt/systole/bin/systoled");
+        self.hands().into_iter().for_each(kill);
+    }
+
+    /// Undoes [`TestNode::keep_hands_down`].
+    pub fn let_hands_start(&self) {
+        self.sh("mount -o remount,bind,exec /opt/systole/bin/systoled");
+    }
 }

@@ -256,23 +256,12 @@ fn node_that_cannot_execute_programs_fails_over() {
     pair.set_timer("hands-missing", Duration::from_secs(8));
     pair.up();
     let from = Instant::now();
-    let disk = |pair: &TestPair, how: &str| {
-        let done = pair
-            .alpha
-            .node
-            .sh(&format!(
-                "mount -o remount,bind,{how} /opt/systole/bin/systoled"
-            ))
-            .unwrap();
-        assert_eq!(done.code(), Some(0), "{}", done.err);
-    };
-    disk(&pair, "noexec");
-    pair.alpha.hands().into_iter().for_each(kill);
+    pair.alpha.keep_hands_down();
     pair.wait("beta to take over", |pair| {
         Ok(pair.holders.now()? == ["beta"])
     });
     pair.wait_until_serving("beta");
-    disk(&pair, "exec");
+    pair.alpha.let_hands_start();
     pair.wait("alpha to be one of them", |pair| {
         Ok(pair.beta.peer_state("alpha") == "active")
     });

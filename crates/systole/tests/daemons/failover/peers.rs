@@ -102,6 +102,26 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
 }
 
 #[test]
+fn restarted_hands_process_leaves_an_expired_address_to_the_peer_with_another_key() {
+    let mut pair = impatient_pair();
+    key(&pair.beta, "not-the-one-of-alpha");
+    pair.alpha.start();
+    pair.wait_until_serving("alpha");
+    pair.beta.start();
+    waits_for_peer_with_wrong_key(&pair, &pair.beta);
+    let from = Instant::now();
+
+    pair.alpha.keep_hands_down();
+    pair.wait_until_serving("beta");
+
+    // Without their address the services may keep running, but the group must not.
+    pair.alpha.let_hands_start();
+    waits_for_peer_with_wrong_key(&pair, &pair.alpha);
+    pair.wait_until_serving("beta");
+    pair.assert_no_split_brain(from);
+}
+
+#[test]
 fn peer_returning_with_a_wrong_key_does_not_take_over() {
     let mut pair = impatient_pair();
     pair.up();
