@@ -6,6 +6,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 use systole_lab::TestPermit;
 
+const FINAL_PASSES: usize = 9;
 const FILES_PER_DIRECTORY: u32 = 20;
 const IDLE: Duration = Duration::from_secs(30);
 /// The shortest time between two full passes, in seconds.
@@ -147,6 +148,7 @@ fn measure(files: u32) -> (Duration, f64) {
         "  stop with a final pass {} s",
         alpha.change("TIMEFORMAT=%R; echo 1 >/var/www/last; time m stop")
     );
+    repeat_final_pass(&alpha, &beta, "echo 1 >>/var/www/last");
     println!(
         "  start {} s",
         beta.change("TIMEFORMAT=%R; test -e /var/www/last; time m start")
@@ -166,6 +168,23 @@ fn fifty_thousand_files() {
 fn half_a_million_files() {
     let (lag, _) = measure(500_000);
     assert!(lag < Duration::from_secs(10));
+}
+
+/// Starts the stopped source, makes one change, and stops it again, several times. A single final pass
+/// is too imprecise to compare two builds, because it may first wait for the rest of an earlier one.
+fn repeat_final_pass(alpha: &Machine, beta: &Machine, change: &str) {
+    let mut seconds = Vec::new();
+    for _ in 0..FINAL_PASSES {
+        alpha.sh("m start");
+        beta.until("m catch-up");
+        let took = alpha.sh(&format!(
+            "{change}; TIMEFORMAT=%R; time HA_HANDOVER=170 m stop"
+        ));
+        seconds.push(took.parse::<f64>().unwrap());
+    }
+    seconds.sort_by(f64::total_cmp);
+    let median = seconds[FINAL_PASSES / 2];
+    println!("  final pass after one change: median {median} s of {seconds:?}");
 }
 
 const FAST_ETHERNET: &str = "tc qdisc add dev eth0 root tbf rate 100mbit burst 1m latency 50ms";
@@ -240,6 +259,9 @@ fn measure_database(mode: &str, megabytes: u32, samples: u32, cuts: u64) {
     let commits = alpha.sh("sqlite3 /var/www/app/db 'SELECT count(*) FROM log'");
     assert_eq!(sqlite::verify(&beta, "count(*)").to_string(), commits);
     println!("  {mode}: final pass {took} s, with all {commits} commits");
+
+    let commit = "sqlite3 /var/www/app/db 'UPDATE item SET data = randomblob(1000) WHERE id = 1'";
+    repeat_final_pass(&alpha, &beta, commit);
 }
 
 #[test]
