@@ -144,11 +144,10 @@ fn measure(files: u32) -> (Duration, f64) {
         "  idle {between_passes:.2?} % of a core, with full passes {percent:.2?} %; memory {:.0?} MB",
         pair.map(megabytes)
     );
-    println!(
-        "  stop with a final pass {} s",
-        alpha.change("TIMEFORMAT=%R; echo 1 >/var/www/last; time m stop")
-    );
-    repeat_final_pass(&alpha, &beta, "echo 1 >>/var/www/last");
+    report_final_passes(&alpha, |_| {
+        beta.until("m catch-up");
+        alpha.sh("echo 1 >>/var/www/last");
+    });
     println!(
         "  start {} s",
         beta.change("TIMEFORMAT=%R; test -e /var/www/last; time m start")
@@ -170,21 +169,22 @@ fn half_a_million_files() {
     assert!(lag < Duration::from_secs(10));
 }
 
-/// Starts the stopped source, makes one change, and stops it again, several times. A single final pass
-/// is too imprecise to compare two builds, because it may first wait for the rest of an earlier one.
-fn repeat_final_pass(alpha: &Machine, beta: &Machine, change: &str) {
+/// Times several stops of the source, which stays stopped after the last one. `prepare` precedes each,
+/// and gets the share of the trials that are done.
+fn report_final_passes(alpha: &Machine, prepare: impl Fn(f64)) {
     let mut seconds = Vec::new();
-    for _ in 0..FINAL_PASSES {
-        alpha.sh("m start");
-        beta.until("m catch-up");
-        let took = alpha.sh(&format!(
-            "{change}; TIMEFORMAT=%R; time HA_HANDOVER=170 m stop"
-        ));
+    for trial in 0..FINAL_PASSES {
+        if trial > 0 {
+            alpha.sh("m start");
+        }
+        prepare(trial as f64 / FINAL_PASSES as f64);
+        let took = alpha.sh("TIMEFORMAT=%R; time HA_HANDOVER=170 m stop");
         seconds.push(took.parse::<f64>().unwrap());
     }
+
     seconds.sort_by(f64::total_cmp);
     let median = seconds[FINAL_PASSES / 2];
-    println!("  final pass after one change: median {median} s of {seconds:?}");
+    println!("  final pass: median {median} s of {seconds:?}");
 }
 
 const FAST_ETHERNET: &str = "tc qdisc add dev eth0 root tbf rate 100mbit burst 1m latency 50ms";
@@ -254,14 +254,22 @@ fn measure_database(mode: &str, megabytes: u32, samples: u32, cuts: u64) {
     }
     println!("  {mode}: seconds lost in each power cut: {losses:.1?}");
 
+    // A final pass first waits for the running one, so the stops are spread over the time between two copies.
+    next_copy();
+    let copied = clock();
+    next_copy();
+    let period = clock() - copied;
     sqlite::stop_writer(&alpha);
-    let took = alpha.sh("TIMEFORMAT=%R; time HA_HANDOVER=170 m stop");
+    report_final_passes(&alpha, |phase| {
+        sqlite::start_writer(&alpha);
+        next_copy();
+        std::thread::sleep(Duration::from_secs_f64(period * phase));
+        sqlite::stop_writer(&alpha);
+    });
+
     let commits = alpha.sh("sqlite3 /var/www/app/db 'SELECT count(*) FROM log'");
     assert_eq!(sqlite::verify(&beta, "count(*)").to_string(), commits);
-    println!("  {mode}: final pass {took} s, with all {commits} commits");
-
-    let commit = "sqlite3 /var/www/app/db 'UPDATE item SET data = randomblob(1000) WHERE id = 1'";
-    repeat_final_pass(&alpha, &beta, commit);
+    println!("  a copy every {period:.1} s; the standby has all {commits} commits");
 }
 
 #[test]
@@ -279,7 +287,7 @@ fn database_in_rollback_mode() {
 #[test]
 #[ignore = "make bench-site"]
 fn gigabyte_database() {
-    measure_database("wal", 1000, 3, 0);
+    measure_database("wal", 1000, 7, 0);
 }
 
 #[test]
