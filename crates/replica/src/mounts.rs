@@ -13,8 +13,7 @@ pub fn holding(path: &Path) -> Result<Option<Mount>> {
 }
 
 /// Returns the mount points at or below a directory, except those of replicated volumes.
-pub fn foreign_points_in(directory: &Path) -> Result<Vec<PathBuf>> {
-    let mounts = all()?;
+pub fn foreign_points_in(mounts: &[Mount], directory: &Path) -> Vec<PathBuf> {
     let mut points = Vec::new();
     for mount in mounts.iter().filter(|it| it.point.starts_with(directory)) {
         let is_its_volume = |it: &Mount| it.device == mount.device && it.point.starts_with(VOLUMES);
@@ -22,5 +21,5 @@ pub fn foreign_points_in(directory: &Path) -> Result<Vec<PathBuf>> {
             points.push(mount.point.clone());
         }
     }
-    Ok(points)
+    points
 }

@@ -56,9 +56,8 @@ struct PulledTree {
 
 impl PulledTree {
     fn open(&self) -> Result<OpenDirectory> {
-        marker::refuse_nested_mounts(&self.share)?;
         let root = match (
-            marker::open(&self.share),
+            marker::open_for_pass(&self.share),
             self.share.get::<String>(Fact::Identity),
         ) {
             (Err(MirrorError::Emptied(_)), Some(identity)) => {

@@ -245,7 +245,9 @@ impl SourceSession {
             // The listing reports a directory that cannot be read.
             let shares = self.mirror.shares.iter();
             let marks = shares.map(|share| marker::read_mark(share).ok()).collect();
-            self.reply(&SourceReply::Marks(marks))?;
+            // The marks leave in one packet with the standing.
+            wire::send(&mut self.output, &SourceReply::Marks(marks))
+                .map_err(|_| MirrorError::Disconnected)?;
         }
         self.reply(&SourceReply::Standing(self.mirror.standing()))
     }

@@ -223,7 +223,7 @@ fn create_mount_point(directory: &Path, originals: &Path) -> Result<()> {
 
 /// Fails if a process would go on writing to the originals.
 fn require_unused(directory: &Path) -> Result<()> {
-    if let Some(point) = mounts::foreign_points_in(directory)?.pop() {
+    if let Some(point) = mounts::foreign_points_in(&mounts::all()?, directory).pop() {
         return Err(VolumeError::MountPoint(point));
     }
     let holder =

@@ -106,7 +106,7 @@ fn check_directory(directory: &Path, settings: &VolumeSettings, has_originals: b
     {
         return Err(VolumeError::MachineFiles(directory.to_owned()));
     }
-    if let Some(point) = mounts::foreign_points_in(directory)?.pop() {
+    if let Some(point) = mounts::foreign_points_in(&mounts::all()?, directory).pop() {
         return Err(VolumeError::MountPoint(point));
     }
     match PinnedDirectory::open(directory) {

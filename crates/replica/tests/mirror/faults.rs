@@ -36,6 +36,23 @@ fn a_vanished_mount_or_an_emptied_directory_deletes_nothing() {
 }
 
 #[test]
+fn a_mount_that_appears_inside_the_directory_pauses_the_copying() {
+    let (_permit, alpha, beta) = running("mkdir /var/www/a; echo 1 >/var/www/a/upload");
+    alpha.sh("mount -t tmpfs disk /var/www/a");
+    beta.says("blocker: mirror on alpha: /var/www/a is a mount inside");
+    alpha.sh("umount /var/www/a");
+    assert_eq!(beta.sh("cat /var/www/a/upload"), "1");
+    beta.is_fine();
+
+    beta.sh("mount -t tmpfs disk /var/www/a");
+    beta.says("blocker: /var/www/a is a mount inside");
+    alpha.sh("echo 2 >/var/www/a/later");
+    assert_eq!(beta.sh("ls /var/www/a; umount /var/www/a"), "");
+    beta.matches(&alpha);
+    beta.is_fine();
+}
+
+#[test]
 fn a_source_whose_disk_has_failed_gives_way_without_a_final_pass() {
     let (_permit, alpha, beta) = running_with_disk("alpha");
     alpha.change("echo 1 >/var/www/upload");

@@ -331,8 +331,7 @@ fn open(share: &Share) -> Result<OpenDirectory> {
         return Err(MirrorError::Forbidden);
     }
     rsync::require()?;
-    marker::refuse_nested_mounts(share)?;
-    marker::open(share)
+    marker::open_for_pass(share)
 }
 
 fn change_time(metadata: &Metadata) -> i64 {

@@ -9,14 +9,14 @@ use super::directory::{OpenDirectory, if_present};
 use crate::error::IoContext;
 use crate::mirror::error::{MirrorError, Result};
 use crate::mirror::state::{Fact, Share, hash};
-use crate::mounts;
+use crate::mounts::{self, Mount};
 use rustix::fs::Mode;
 use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// The name of the marker.
@@ -34,14 +34,12 @@ pub fn is_reserved(path: &[u8]) -> bool {
 }
 
 /// Returns the current values of [`Fact::MountDepth`] and [`Fact::Volume`].
-fn volume(path: &Path) -> Result<(usize, u64)> {
-    let (point, root) = match mounts::holding(path)? {
-        Some(mount) => (mount.point, mount.root),
-        None => (PathBuf::from("/"), String::new()),
+fn volume(table: &[Mount], path: &Path) -> Result<(usize, u64)> {
+    let (point, root) = match systole_io::mounts::holding(table, path) {
+        Some(mount) => (mount.point.as_path(), mount.root.as_str()),
+        None => (Path::new("/"), ""),
     };
-    let id = rustix::fs::statvfs(&point)
-        .context("examine", &point)?
-        .f_fsid;
+    let id = rustix::fs::statvfs(point).context("examine", point)?.f_fsid;
     Ok((
         point.iter().count(),
         hash(&[
@@ -55,7 +53,11 @@ fn volume(path: &Path) -> Result<(usize, u64)> {
 /// Fails if something is mounted inside the directory. No marker would notice that mount vanishing.
 /// The directories of a replicated volume are excluded from the mirror.
 pub fn refuse_nested_mounts(share: &Share) -> Result<()> {
-    let points = mounts::foreign_points_in(&share.path)?;
+    refuse_nested_among(&mounts::all()?, share)
+}
+
+fn refuse_nested_among(table: &[Mount], share: &Share) -> Result<()> {
+    let points = mounts::foreign_points_in(table, &share.path);
     let nested = points.into_iter().find(|point| *point != share.path);
     nested.map_or(Ok(()), |point| Err(MirrorError::NestedMount(point)))
 }
@@ -75,12 +77,29 @@ pub fn open_unchecked(share: &Share) -> Result<Option<OpenDirectory>> {
 
 /// Opens the directory, if it is the one that was set up.
 pub fn open(share: &Share) -> Result<OpenDirectory> {
+    open_checking(share, |_| Ok(()))
+}
+
+/// Combines [`open`] and [`refuse_nested_mounts`]. Reading the table of mounts is a large part of
+/// an idle pass, so both use the same one.
+pub fn open_for_pass(share: &Share) -> Result<OpenDirectory> {
+    open_checking(share, |table| refuse_nested_among(table, share))
+}
+
+fn open_checking(
+    share: &Share,
+    check_mounts: impl FnOnce(&[Mount]) -> Result<()>,
+) -> Result<OpenDirectory> {
     let path = || share.path.clone();
     let identity: String = share
         .get(Fact::Identity)
         .ok_or_else(|| MirrorError::NotSetUp(path()))?;
     let root = open_unchecked(share)?;
-    let (depth, volume) = volume(&share.path)?;
+
+    // The table is read last, so that it shows an unmount that came before the opening.
+    let table = mounts::all()?;
+    check_mounts(&table)?;
+    let (depth, volume) = volume(&table, &share.path)?;
     // A mount point can hide an old copy of the files, marker included.
     if Some(depth) < share.get(Fact::MountDepth) {
         return Err(MirrorError::Unmounted(path()));
@@ -135,7 +154,7 @@ pub fn adopt(share: &Share, identity: &str) -> Result<OpenDirectory> {
     if find(share, &root, identity)?.is_none() {
         write(share, &root, identity).context("write", share.path.join(MARKER))?;
     }
-    let (depth, volume) = volume(&share.path)?;
+    let (depth, volume) = volume(&mounts::all()?, &share.path)?;
     share.set(Fact::Path, share.path.display())?;
     share.set(Fact::MountDepth, depth)?;
     share.set(Fact::Volume, volume)?;
