@@ -103,11 +103,7 @@ impl QuorumState {
                 self.peer_quorum_failure(cx, peer, third)?
             ))
         };
-        let no_grant = self
-            .witness
-            .extended
-            .is_some_and(|answer| answer.disk_failed)
-            && cx.replicas().next().is_some();
+        let no_grant = self.has_witness_disk_failed() && cx.replicas().next().is_some();
         let no_grant = || {
             no_grant.then(|| {
                 "the witness cannot allow a primary to continue without its replica, because its state directory \
@@ -123,6 +119,13 @@ impl QuorumState {
             .or_else(|| cx.peers.values().find_map(of_peer))
             .or_else(no_grant)
             .or_else(unwritten)
+    }
+
+    /// Whether the witness daemon reports that it cannot persist a write grant.
+    pub(crate) fn has_witness_disk_failed(&self) -> bool {
+        self.witness
+            .extended
+            .is_some_and(|answer| answer.disk_failed)
     }
 
     fn quorum_doubt(&self, cx: RuleContext<'_>) -> Option<String> {

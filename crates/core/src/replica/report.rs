@@ -247,6 +247,13 @@ impl LocalReplica {
                      and Systole version on both nodes"
                 )
             }
+            GrantArbiter::Witness(_) if cluster.quorum.has_witness_disk_failed() => {
+                format!(
+                    "neither {other} nor the witness has allowed this node to write without its replica, because \
+                     the witness cannot save that decision. Free disk space on the witness, or repair its state \
+                     directory"
+                )
+            }
             GrantArbiter::Witness(_) => {
                 format!(
                     "neither {other} nor the witness has allowed this node to write without its replica; {loss_warning}"

@@ -133,6 +133,11 @@ fn group(group: &GroupStatus) -> String {
             .iter()
             .map(|why| format!("left failed ({why})")),
     );
+    if let Some(replica) = &group.replica
+        && let Some(why) = &replica.frozen
+    {
+        parts.push(format!("commits wait ({why})"));
+    }
     for entry in &group.readiness {
         if let Some(GroupReadiness::Warning(reason)) = &entry.readiness {
             parts.push(format!("{} warns ({})", entry.node, reason.text));
