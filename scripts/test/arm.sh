@@ -14,6 +14,7 @@ skip ethtool:: SIOCETHTOOL
 skip tables_are_found_by_prefix NETLINK_NETFILTER
 skip carrier_is_monitored_once_data_arrive TIOCVHANGUP
 skip giving_up_a_vote 'the speed for millions of states'
+skip an_abstaining_standby 'the speed for millions of states'
 
 # One at a time: an emulated fork holds the open files of other tests for too long.
 # shellcheck disable=SC2086 # words on purpose

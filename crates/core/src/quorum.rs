@@ -17,6 +17,7 @@ mod lease;
 mod model;
 mod port_check;
 mod report;
+mod stale_standby;
 mod store_requests;
 mod store_view;
 mod transitions;
@@ -104,6 +105,12 @@ pub(crate) struct QuorumState {
     isolated: bool,
     #[serde(default)]
     rejoined: Option<Sequence>,
+    /// Whether this stale standby has given up its vote, and when it last took that back. The
+    /// witness may have revoked any vote that it gave this node before then.
+    #[serde(default)]
+    abstains: bool,
+    #[serde(default)]
+    abstention_ended_at: Option<Moment>,
     /// When an operator overrode the quorum, while the override is pending. A voter that has just
     /// failed still looks present for a while.
     #[serde(default)]

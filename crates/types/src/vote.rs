@@ -230,8 +230,8 @@ pub struct Vote {
     /// switched on or off.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub extended: bool,
-    /// Whether the sender holds no group and receives nothing from other voters. It starts no group
-    /// until its peers have seen this flag cleared.
+    /// Whether the sender holds no group and gives up its vote, because it is cut off or its data
+    /// are stale. It starts no group until another voter has seen this flag cleared.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub isolated: bool,
     /// Set by a witness daemon that cannot persist a write grant.

@@ -471,6 +471,10 @@ fn why_not_here(cluster: &Cluster, index: usize, fitness: Fitness) -> Option<Str
         return None;
     }
 
+    if is_stale && let Some(blocker) = cluster.quorum.seen_grant_holder(cluster.context()) {
+        return Some(blocker.to_string());
+    }
+
     let theirs = refusals::why_not_there(cluster, index);
     if is_stale {
         // The message about a stale replica ends with a command, so it must come last.

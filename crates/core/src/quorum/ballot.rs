@@ -26,6 +26,17 @@ pub(super) struct Ballot {
 }
 
 impl Ballot {
+    /// Ends the exclusion of `other` if its peer is isolated. That peer runs no group, and starts
+    /// none without a new vote.
+    pub(super) fn lift_for_isolated(&mut self, requester: VoterView, other: VoterView) {
+        let has_withdrawn = requester
+            .vote
+            .is_some_and(|vote| vote.isolated && vote.exclusion_request.is_none());
+        if has_withdrawn && self.excluded == Some(other.index) {
+            self.excluded = None;
+        }
+    }
+
     /// Updates which node is excluded, from the latest vote of `requester`, which may ask to
     /// exclude `other`.
     pub(super) fn update(&mut self, requester: VoterView, other: VoterView) {

@@ -110,7 +110,13 @@ impl QuorumState {
         else {
             return false;
         };
-        let lately = since.max(cx.clock.now - cx.settings.timing.lease());
+        if self.abstains {
+            return false;
+        }
+
+        let lately = since
+            .max(cx.clock.now - cx.settings.timing.lease())
+            .max(self.abstention_ended_at.unwrap_or_default());
         match cx.third_voter() {
             Some(ThirdVoter::Daemon(_)) => {
                 self.witness.excluded == out && self.renewed_by_witness >= Some(lately)
@@ -173,7 +179,7 @@ impl QuorumState {
             return Err(StartBlocker::SeenByVoter {
                 silent,
                 voter,
-                may_write_alone: has_held_replicated_group(cx, peer),
+                may_write_alone: may_run_replicated_group(cx, peer),
             });
         }
         Err(StartBlocker::AwaitingVote)
@@ -259,11 +265,12 @@ fn displaced_node<'a>(cx: RuleContext<'_>, group: &'a ManagedGroup) -> Option<&'
     Some(node)
 }
 
-fn has_held_replicated_group(cx: RuleContext<'_>, peer: &Peer) -> bool {
+/// Returns whether the peer ran a replicated group at the last contact, or this daemon has had none.
+fn may_run_replicated_group(cx: RuleContext<'_>, peer: &Peer) -> bool {
     let mut replicated = cx.groups.iter().filter(|group| group.replica.is_some());
     replicated.any(|group| {
         let claim = peer.last_claim(group.settings.id);
-        claim.is_some_and(|claim| claim.state.is_held())
+        claim.is_none_or(|claim| claim.state.is_held())
     })
 }
 

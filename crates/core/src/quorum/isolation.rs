@@ -39,6 +39,7 @@ impl QuorumState {
         let isolated = !holds && self.lacks_quorum(cx) && cx.clock.due(last_heard + cx.deadtime());
         // A node that has yielded asks for no vote, so it starts nothing either.
         let isolated = isolated || !holds && self.has_yielded();
+        let isolated = self.reconcile_abstention(cx) || isolated;
         if std::mem::replace(&mut self.isolated, isolated) && !isolated {
             self.rejoined = Some(Sequence(sender.last_sequence.0.saturating_add(1)));
         }

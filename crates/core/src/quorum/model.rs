@@ -23,6 +23,8 @@ struct ModelParameters {
     mistake: Option<QuorumBug>,
     /// A node may shut down cleanly, and give up its vote.
     promises: bool,
+    /// The second node may abstain while it misses its peer, as a stale standby does.
+    abstention: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +41,8 @@ enum QuorumBug {
     Unconfirmed,
     /// A node that has given up its vote still takes over on a timeout.
     BrokenPromise,
+    /// A node that abstains still relies on the witness's earlier vote against its peer.
+    KeptVote,
 }
 
 /// The value of the field `lead` while a node has received no heartbeat from its peer since it
@@ -50,6 +54,7 @@ const CORRECT: ModelParameters = ModelParameters {
     timeout: 3,
     mistake: None,
     promises: false,
+    abstention: false,
 };
 /// Also lets nodes give up their vote at shutdown. That multiplies the states, so only the full
 /// test tier uses it.
@@ -354,6 +359,7 @@ fn mistaken(mistakes: &[QuorumBug]) -> impl Iterator<Item = ModelParameters> {
         .map(|bug| ModelParameters {
             mistake: Some(*bug),
             promises: *bug == QuorumBug::BrokenPromise,
+            abstention: *bug == QuorumBug::KeptVote,
             ..CORRECT
         })
         .chain([long])

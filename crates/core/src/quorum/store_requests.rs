@@ -196,7 +196,7 @@ impl QuorumState {
         {
             return Some(StoreIntent::Renew);
         }
-        takes.then_some(StoreIntent::Read)
+        (takes || self.abstains).then_some(StoreIntent::Read)
     }
 
     pub(crate) fn on_store_response(

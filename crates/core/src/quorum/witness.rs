@@ -144,10 +144,11 @@ impl WitnessVoter {
             self.nodes[index].newest = Some((number, now, vote));
             self.nodes[index].restart_timeout =
                 Duration::from_millis(beat.back_within_ms.unwrap_or(0).into());
-            self.ballot.update(
-                self.voter(index, deadtime, now),
-                self.voter(1 - index, deadtime, now),
-            );
+
+            let sender = self.voter(index, deadtime, now);
+            let other = self.voter(1 - index, deadtime, now);
+            self.ballot.lift_for_isolated(sender, other);
+            self.ballot.update(sender, other);
         }
         let ((generation, sequence), ..) = self.nodes[index].newest?;
         let acks = vec![PeerAck {

@@ -52,7 +52,7 @@ pub(crate) enum StartBlocker {
     SeenByVoter {
         silent: NodeName,
         voter: String,
-        /// The peer runs a replicated group, and can get the write grant from that voter.
+        /// The peer may run a replicated group, and can get the write grant from that voter.
         may_write_alone: bool,
     },
     /// The peer's heartbeats arrive, but it does not receive ours, and no vote replaces its

@@ -17,7 +17,13 @@ struct WitnessModelState {
     ballot: Ballot,
     /// For each node, the ticks since the witness received its last heartbeat.
     silent_ticks: [u8; 2],
+    /// Whether the second node abstains, and whether its last heartbeat to reach the witness said so.
+    abstains: bool,
+    abstention_heard: bool,
 }
+
+/// The node that may abstain.
+const STANDBY: usize = 1;
 
 fn seat(node: usize) -> NodeIndex {
     NodeIndex(node as u8)
@@ -43,24 +49,42 @@ impl WitnessModelState {
             against: seat(1 - me),
             cause: ExclusionCause::Silence,
         });
+        if me == STANDBY {
+            self.abstention_heard = self.abstains;
+        }
+
         let ticks = |count: u8| Duration::from_secs(count.into());
-        let voter = |node: usize, vote| VoterView {
+        let voter = |node: usize, vote: Vote| VoterView {
             index: seat(node),
             silence: ticks(self.silent_ticks[node]),
             timeout: ticks(parameters.timeout),
-            vote,
+            vote: Some(Vote {
+                isolated: node == STANDBY && self.abstention_heard,
+                ..vote
+            }),
         };
-        self.ballot.update(
-            voter(
-                me,
-                Some(Vote {
-                    misses,
-                    exclusion_request: exclusion,
-                    ..Vote::default()
-                }),
-            ),
-            voter(1 - me, None),
-        );
+        let vote = Vote {
+            misses,
+            exclusion_request: exclusion,
+            ..Vote::default()
+        };
+        let sender = voter(me, vote);
+        let other = voter(1 - me, Vote::default());
+        self.ballot.lift_for_isolated(sender, other);
+        self.ballot.update(sender, other);
+    }
+
+    /// Returns the state after the standby has begun or ceased to abstain, if it may.
+    fn toggle_abstention(self, parameters: ModelParameters) -> Option<WitnessModelState> {
+        let standby = self.nodes[STANDBY];
+        if !parameters.abstention || standby.holds || standby.silent_ticks < parameters.timeout {
+            return None;
+        }
+
+        let mut next = self;
+        next.abstains = !self.abstains;
+        next.seconded[STANDBY] &= parameters.mistake == Some(QuorumBug::KeptVote);
+        Some(next)
     }
 
     /// Advances one tick. `passes` has a delivery bit for each of the six directions; messages
@@ -79,6 +103,7 @@ impl WitnessModelState {
             let passes = |way: usize| passes >> (2 * way + me) & 1 == 1;
             if passes(0) {
                 next.nodes[me].receive(before.nodes[1 - me], me == 1, parameters);
+                next.abstains &= me != STANDBY;
             }
             if passes(1) {
                 next.seconded[me] = next.ballot.excluded == Some(seat(1 - me));
@@ -100,11 +125,16 @@ impl WitnessModelState {
         next: &mut Vec<WitnessModelState>,
     ) -> Result<(), BothActive> {
         next.extend((0..64).map(|passes| self.tick(passes, parameters)));
+        next.extend(self.toggle_abstention(parameters));
         for (me, node) in self.nodes.into_iter().enumerate() {
             for (nodes, crashed) in QuorumModelNode::alone(self.nodes, me, parameters) {
                 let mut state = WitnessModelState { nodes, ..self };
                 state.seconded[me] &= !crashed;
+                state.abstains &= !(crashed && me == STANDBY);
                 next.push(state);
+            }
+            if me == STANDBY && self.abstains {
+                continue;
             }
             // An active node may ask at any time, to get its own vote back.
             if node.silent_ticks < parameters.timeout && !node.holds {
@@ -135,6 +165,7 @@ impl WitnessModelState {
         next.push(WitnessModelState {
             ballot: Ballot::default(),
             silent_ticks: [age; 2],
+            abstention_heard: false,
             ..self
         });
         Ok(())
@@ -147,6 +178,8 @@ fn play(parameters: ModelParameters) -> Result<FxHashSet<WitnessModelState>, Bot
         seconded: [false; 2],
         ballot: Ballot::default(),
         silent_ticks: [0; 2],
+        abstains: false,
+        abstention_heard: false,
     };
     explore(start, |state, next| state.steps(parameters, next))
 }
@@ -164,8 +197,12 @@ fn witness_daemon_prevents_split_brain_despite_loss_and_crashes() {
 
 #[test]
 fn each_injected_bug_is_found_with_a_witness_daemon() {
-    mistaken(&[QuorumBug::NoTransit, QuorumBug::Forgetful])
-        .for_each(|parameters| assert!(play(parameters).is_err(), "{parameters:?}"));
+    mistaken(&[
+        QuorumBug::NoTransit,
+        QuorumBug::Forgetful,
+        QuorumBug::KeptVote,
+    ])
+    .for_each(|parameters| assert!(play(parameters).is_err(), "{parameters:?}"));
 }
 
 #[test]
@@ -176,4 +213,21 @@ fn giving_up_a_vote_causes_no_split_brain() {
             .iter()
             .any(|state| state.nodes[0].spared && state.nodes[0].holds)
     );
+}
+
+#[test]
+fn an_abstaining_standby_causes_no_split_brain() {
+    let parameters = ModelParameters {
+        abstention: true,
+        ..CORRECT
+    };
+    let states = play(parameters).unwrap_or_default();
+
+    // The first node has won the vote, although the witness still hears the standby.
+    assert!(states.iter().any(|state| {
+        state.abstains
+            && state.silent_ticks[STANDBY] == 0
+            && state.seconded[0]
+            && state.nodes[0].holds
+    }));
 }
