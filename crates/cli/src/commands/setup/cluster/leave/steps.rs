@@ -26,7 +26,9 @@ const KEY_FILES: [&str; 5] = [
 ];
 /// State that would mislead a later cluster. The write grants stay, because the witness remembers their
 /// terms.
-const STATE_FILES: [&str; 10] = [
+const STATE_FILES: [&str; 12] = [
+    "findings",
+    "firewall",
     "incidents",
     "maintenance",
     "overrides",
