@@ -47,7 +47,7 @@ impl Observer {
                 self.addresses.insert(id, address);
             }
 
-            if !traits.inventory_subjects.is_empty() {
+            if traits.has_inventory {
                 let mut comparisons = earlier_comparisons.remove(&group.id).unwrap_or_default();
                 if traits.is_edited {
                     comparisons.follow_edit();
@@ -103,6 +103,9 @@ impl Observer {
 
         self.saved
             .good_sites
+            .retain(|id, _| self.groups.contains_key(id));
+        self.saved
+            .firewalls
             .retain(|id, _| self.groups.contains_key(id));
         self.saved
             .split_brains

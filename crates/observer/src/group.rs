@@ -160,9 +160,11 @@ pub struct GroupTraits {
     pub is_route_edited: bool,
     /// Whether a switchover forwards the clients that have an old DNS answer.
     pub forwards: bool,
-    /// The keys of the findings of its services' preflight checks, and of their inventories.
+    /// The keys of the findings of its services' preflight checks, and of the standby's comparison.
     pub service_subjects: Vec<FindingKey>,
     pub inventory_subjects: Vec<FindingKey>,
+    /// Without an inventory, the comparison covers only the firewall.
+    pub has_inventory: bool,
     pub service_count: usize,
     pub is_warm: bool,
     /// The longest `monitor=` of its services.

@@ -27,6 +27,7 @@ pub mod clients;
 mod configure;
 mod facts;
 pub mod findings;
+pub mod firewall;
 pub mod group;
 pub mod incidents;
 pub mod inventory;

@@ -1,5 +1,6 @@
 //! The evidence that outlives the daemon. Most parts have a released format, so each has a file of its own.
 
+use crate::firewall::AdmittedPorts;
 use crate::incidents::incident::Incident;
 use crate::inventory::{NodeSetup, PeerMounts};
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,8 @@ pub struct SavedEvidence {
     pub setups: BTreeMap<GroupId, NodeSetup>,
     /// The mounts that each group has used on a peer.
     pub mounts: BTreeMap<GroupId, PeerMounts>,
+    /// The ports of each group that this node's firewall has admitted.
+    pub firewalls: BTreeMap<GroupId, AdmittedPorts>,
     /// The findings of the checks and probes, as they were first reported.
     pub findings: Vec<Finding>,
     /// The sites that have answered without a server error, on any node. Only their 5xx answers are reported.

@@ -8,7 +8,6 @@ pub mod requests;
 pub mod waiting;
 
 pub use crate::state::schedule::{CheckId, CheckPeriods, GroupActivity, GroupRole};
-pub use comparison::DroppedPorts;
 
 use crate::Observer;
 use crate::rounds::{is_maintained, steady_service};
@@ -158,7 +157,7 @@ impl Observer {
             CheckKind::Machine => (status.groups.first()?.group == group.group, None),
             _ if subject.role == Some(GroupRole::Excluded) => (false, None),
             CheckKind::Requests => (traits.has_profile && is_supervised, None),
-            CheckKind::Comparison => (self.comparisons.contains_key(&group.group), Some(steady?)),
+            CheckKind::Comparison => (!traits.inventory_subjects.is_empty(), Some(steady?)),
             CheckKind::Forwarding => (traits.forwards && is_supervised, steady),
             CheckKind::Names => (
                 traits.route_subject.is_some(),

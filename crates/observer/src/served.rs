@@ -14,6 +14,9 @@ const RECORDS_PER_MESSAGE: usize = 8;
 impl Observer {
     /// Records evidence from the group's run on `node`.
     pub fn record_run(&mut self, group: GroupId, node: &NodeName, evidence: RunEvidence) {
+        if evidence == RunEvidence::Reached && *node == self.settings.me {
+            self.excuse_dropped_ports(group);
+        }
         if let Some(group) = self.groups.get(&group) {
             self.renew((group.fingerprint, node.clone(), evidence), self.today);
         }

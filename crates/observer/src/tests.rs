@@ -4,6 +4,7 @@
 mod checks;
 mod clients;
 mod findings;
+mod firewall;
 mod inventory;
 mod pair;
 mod probes;

@@ -42,6 +42,24 @@ pub fn listens_within(group: &GroupServices<'_>) -> Duration {
     limits.max().unwrap_or(LISTENS_WITHIN)
 }
 
+/// Returns the usual port of a replicated database that clients use directly, because its group has
+/// no other service. The server is no process of its driver, so its sockets have no known owner.
+fn database_ports(group: &GroupServices<'_>) -> Vec<u16> {
+    let mut ports = Vec::new();
+    for (_, agent) in group.agents() {
+        if agent.replica.is_none() {
+            return Vec::new();
+        }
+        // With an argument, the machine has several servers, and the usual port may be another's.
+        match agent.resource.as_str() {
+            "mariadb-replica" if agent.is_monitored() => ports.push(3306),
+            "postgresql-replica" if agent.is_monitored() => ports.push(5432),
+            _ => {}
+        }
+    }
+    ports
+}
+
 /// A service that runs here.
 #[derive(Debug)]
 pub struct RunningService {
@@ -250,7 +268,11 @@ impl ListeningSockets {
                 .agents()
                 .any(|(_, agent)| agent.resource == *word && agent.is_monitored())
         };
-        let has_services = group.agents().next().is_some();
+        let assumed = if group.agents().next().is_some() {
+            &database_ports(group)
+        } else {
+            assumed
+        };
 
         let mut ports = BTreeSet::new();
         for socket in &self.0 {
@@ -258,7 +280,7 @@ impl ListeningSockets {
             if socket.protocol != protocol || !socket.lasts || port >= EPHEMERAL {
                 continue;
             }
-            let is_claimed = !socket.owners.is_empty() || !has_services && assumed.contains(&port);
+            let is_claimed = !socket.owners.is_empty() || assumed.contains(&port);
             // A time server binds each address of the machine by itself.
             let is_bound = socket.at.ip() == ip && (protocol == Protocol::Tcp || is_claimed);
             if socket.owners.iter().all(is_ours)
@@ -329,7 +351,7 @@ impl ListeningSockets {
         for (_, agent) in group.agents() {
             places.extend(self.of_service(&agent.resource).0);
         }
-        if group.agents().next().is_none() {
+        if group.agents().next().is_none() || database_ports(group).contains(&at.port()) {
             for socket in &self.0 {
                 let accepts = socket.at.ip() == at.ip() || socket.is_wildcard_for(at.ip());
                 if socket.protocol == Protocol::Tcp && accepts {

@@ -59,6 +59,7 @@ impl Readiness {
             route_subject: self.routes.subject(group.id),
             forwards: runner.forwarded_route().is_some(),
             service_subjects: runner.service_subjects(),
+            has_inventory: inventory::applies_to(runner),
             inventory_subjects: inventory::subjects(runner),
             service_count: runner.agents().count(),
             is_warm: runner.is_warm(),

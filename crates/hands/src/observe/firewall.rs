@@ -1,7 +1,7 @@
 //! Finds the service ports that a standby's firewall drops. The active node probes them at the standby's own
 //! address, where a closed port refuses and only a firewall is silent.
 //!
-//! Only a change is a fault, because a rule may admit the port only at the service address.
+//! See `systole_observer::firewall` for when that is a fault.
 
 use super::Readiness;
 use super::probing::ProbePath;
@@ -9,8 +9,8 @@ use crate::peer_messages::PeerMessage;
 use crate::runner::GroupRunner;
 use systole_drivers::network::ClientProbe;
 use systole_observer::address::PORTS_MAX;
-use systole_observer::checks::CheckOutcome;
-use systole_observer::schedule::{CheckId, DroppedPorts};
+use systole_observer::checks::{CheckOutcome, CheckResult};
+use systole_observer::firewall::DroppedPorts;
 use systole_protocol::text::several;
 use systole_protocol::{FindingKey, FindingKind, ProbeReply, ProbeRequest};
 use systole_types::readiness::service::{ServiceResponse, ServiceResults};
@@ -27,7 +27,14 @@ pub(super) fn subject(runner: &GroupRunner) -> FindingKey {
 }
 
 /// Returns the result for [`subject`].
-pub(super) fn outcome(runner: &GroupRunner, dropped: &DroppedPorts) -> CheckOutcome {
+pub(super) fn result(runner: &GroupRunner, dropped: &DroppedPorts) -> CheckResult {
+    CheckResult {
+        about: subject(runner),
+        outcome: outcome(runner, dropped),
+    }
+}
+
+fn outcome(runner: &GroupRunner, dropped: &DroppedPorts) -> CheckOutcome {
     if dropped.closed.is_empty() {
         return CheckOutcome::Passed;
     }
@@ -43,12 +50,11 @@ impl Readiness {
     /// Finds the ports that this standby's firewall drops. Returns `None` if the active node has not replied.
     pub(super) async fn check_firewall(
         &self,
-        id: CheckId,
         runner: &GroupRunner,
         active: &NodeName,
     ) -> Option<DroppedPorts> {
         let mut results = Vec::new();
-        for request in self.firewall_requests(id.group, active) {
+        for request in self.firewall_requests(runner.id, active) {
             let ip = request.ip;
             let responses = self.knock_here(active, request).await;
             if responses.is_empty() {
@@ -57,8 +63,7 @@ impl Readiness {
             results.push((ip, responses));
         }
 
-        let about = subject(runner);
-        Some(self.observer().record_firewall(id, &about, results))
+        Some(self.observer().record_firewall(runner.id, results))
     }
 
     /// Has the active node probe this one, and repeat that for the silent ports.

@@ -47,16 +47,20 @@ struct GroupExchange {
     arrivals: watch::Sender<()>,
 }
 
+/// Returns whether any service of the group has an inventory.
+pub fn applies_to(runner: &GroupRunner) -> bool {
+    runner
+        .agents()
+        .any(|(_, agent)| inventory::applies_to(agent))
+}
+
 impl Inventories {
     /// Takes over the runners of a configuration.
     pub fn configure(&self, runners: &[Arc<GroupRunner>]) {
         let mut groups = self.groups.lock();
         let mut before = std::mem::take(&mut *groups);
         for runner in runners {
-            if !runner
-                .agents()
-                .any(|(_, agent)| inventory::applies_to(agent))
-            {
+            if !applies_to(runner) {
                 continue;
             }
             let group = match before.remove(&runner.id) {
@@ -159,7 +163,14 @@ impl Readiness {
         runner: &GroupRunner,
         active: &NodeName,
     ) {
-        let dropped = self.check_firewall(id, runner, active).await;
+        let dropped = self.check_firewall(runner, active).await;
+        // Without a reply, the last result stands.
+        let firewall_result = dropped.as_ref().map(|it| firewall::result(runner, it));
+        if !applies_to(runner) {
+            let results = Vec::from_iter(firewall_result);
+            return self.observer().record_comparison(id, results);
+        }
+
         let Some(inventory) = self.fetch_inventory(runner.id, || FETCH_TIMEOUT).await else {
             if self.observer().record_missing_inventory(id) {
                 let everything =
@@ -188,11 +199,7 @@ impl Readiness {
         let mut results = findings::of_comparison(runner, active, &compared);
         let about = firewall::subject(runner);
         results.retain(|result| result.about != about);
-        // Without a reply, the last result stands.
-        if let Some(dropped) = &dropped {
-            let outcome = firewall::outcome(runner, dropped);
-            results.push(CheckResult { about, outcome });
-        }
+        results.extend(firewall_result);
         self.observer().record_comparison(id, results);
     }
 

@@ -39,6 +39,12 @@ const MOUNTS: FileDescription = FileDescription {
     if_unreadable: "make sure that the disks and shares of the services are mounted on this node.",
     if_unwritable: "the list of the mounts that the services need cannot be saved",
 };
+const FIREWALLS: FileDescription = FileDescription {
+    name: "firewall",
+    is_private: false,
+    if_unreadable: "make sure that this node's firewall admits the service ports.",
+    if_unwritable: "the list of the ports that the firewall admits cannot be saved",
+};
 
 const FINDINGS: FileDescription = FileDescription {
     name: "findings",
@@ -67,6 +73,7 @@ pub struct EvidenceStore {
     runs: EvidenceFile,
     setups: EvidenceFile,
     mounts: EvidenceFile,
+    firewalls: EvidenceFile,
     findings: EvidenceFile,
     split_brains: EvidenceFile,
     incidents: EvidenceFile,
@@ -81,6 +88,8 @@ impl EvidenceStore {
         let (runs, run_list) = EvidenceFile::open::<Vec<_>>(state_dir, RUNS, reports.clone());
         let (setups, setup_list) = EvidenceFile::open::<Vec<_>>(state_dir, SETUPS, reports.clone());
         let (mounts, mount_list) = EvidenceFile::open::<Vec<_>>(state_dir, MOUNTS, reports.clone());
+        let (firewalls, firewall_list) =
+            EvidenceFile::open::<Vec<_>>(state_dir, FIREWALLS, reports.clone());
 
         let (findings, finding_list) = EvidenceFile::open(state_dir, FINDINGS, reports.clone());
         let (split_brains, split_brain_list) =
@@ -93,6 +102,7 @@ impl EvidenceStore {
             runs: run_list.into_iter().collect(),
             setups: setup_list.into_iter().collect(),
             mounts: mount_list.into_iter().collect(),
+            firewalls: firewall_list.into_iter().collect(),
             findings: finding_list,
             good_sites: good_sites::read(startup),
             split_brains: split_brain_list.into_iter().collect(),
@@ -104,6 +114,7 @@ impl EvidenceStore {
             runs,
             setups,
             mounts,
+            firewalls,
             findings,
             split_brains,
             incidents,
@@ -128,6 +139,7 @@ impl EvidenceStore {
             runs,
             setups,
             mounts,
+            firewalls,
             findings,
             good_sites,
             split_brains,
@@ -144,6 +156,9 @@ impl EvidenceStore {
         }
         if mounts != before.mounts {
             self.mounts.save(Vec::from_iter(mounts));
+        }
+        if firewalls != before.firewalls {
+            self.firewalls.save(Vec::from_iter(firewalls));
         }
         if findings != before.findings {
             self.findings.save(findings);
@@ -166,6 +181,7 @@ impl EvidenceStore {
             &mut self.runs,
             &mut self.setups,
             &mut self.mounts,
+            &mut self.firewalls,
             &mut self.findings,
             &mut self.split_brains,
             &mut self.incidents,

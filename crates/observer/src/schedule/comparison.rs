@@ -5,21 +5,9 @@ use crate::Observer;
 use crate::inventory::FileStamps;
 use crate::state::findings::CheckResult;
 use crate::state::schedule::{CheckId, CheckKind, CheckState};
-use std::net::IpAddr;
-use systole_protocol::{FindingKey, RunEvidence};
 use systole_types::readiness::SafeguardHealth;
 use systole_types::readiness::evidence::{Evidence, Thresholds};
-use systole_types::readiness::service::{ServiceResponse, ServiceResults};
 use systole_types::{GroupId, NodeName};
-
-/// The service ports that a standby's firewall drops at the standby's own address.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct DroppedPorts {
-    /// They have answered before, so the firewall has changed.
-    pub closed: Vec<String>,
-    /// A rule may admit them only at the service address, where no client has reached this node yet.
-    pub unproven: Vec<String>,
-}
 
 impl Observer {
     pub(super) fn plan_comparison(&self, id: GroupId, active: &NodeName) -> Option<CheckWork> {
@@ -63,39 +51,6 @@ impl Observer {
             return false;
         };
         state.arrivals.record(Err(()), Thresholds::TWICE) == SafeguardHealth::Failed
-    }
-
-    /// Records how this standby's own address has answered the active node. `about` is the key of the finding.
-    pub fn record_firewall(
-        &mut self,
-        id: CheckId,
-        about: &FindingKey,
-        results: Vec<(IpAddr, ServiceResults)>,
-    ) -> DroppedPorts {
-        let was_reached = self.has_run(id.group, &self.settings.me, RunEvidence::Reached);
-        // The finding outlasts the list of admitted ports, which a restart of the group or the daemon empties.
-        let has_closed_port = self.suspects(about);
-        let mut dropped = DroppedPorts::default();
-        let Some(CheckState::Comparison(state)) = self.schedule.state(id) else {
-            return dropped;
-        };
-
-        for (ip, responses) in results {
-            for (target, response) in responses {
-                let name = target.at(ip);
-                match response {
-                    ServiceResponse::Silent
-                        if has_closed_port || state.admitted.contains(&name) =>
-                    {
-                        dropped.closed.push(name)
-                    }
-                    ServiceResponse::Silent if !was_reached => dropped.unproven.push(name),
-                    ServiceResponse::Silent | ServiceResponse::Unsent => {}
-                    _ => _ = state.admitted.insert(name),
-                }
-            }
-        }
-        dropped
     }
 
     /// Records the state of [`Self::examined_files`]. A change makes the checks that have examined them due.

@@ -188,8 +188,6 @@ pub(crate) struct CheckRun {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ComparisonState {
     pub arrivals: Evidence,
-    /// The ports that have answered at this node's own address.
-    pub admitted: BTreeSet<String>,
 }
 
 /// The requests to the web servers of one group, and the comparison of their answers.

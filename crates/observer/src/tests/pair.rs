@@ -121,6 +121,7 @@ impl Pair {
             .map(|it| FindingKind::MissingMount.of(it))
             .collect();
         let traits = GroupTraits {
+            has_inventory: !subjects.is_empty(),
             inventory_subjects: subjects.clone(),
             service_count: self.services.len(),
             watches_queues: true,

@@ -138,6 +138,7 @@ impl SimWorld {
             service_subjects: vec![
                 FindingKind::ServicePreflight.of(format!("apache2 of {}", group.key)),
             ],
+            has_inventory: true,
             inventory_subjects: vec![
                 FindingKind::MissingMount.of(format!("apache2 of {}", group.key)),
             ],

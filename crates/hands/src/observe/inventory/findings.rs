@@ -5,15 +5,15 @@ use crate::runner::GroupRunner;
 use systole_drivers::probe::inventory;
 use systole_drivers::probe::inventory::{InventoryTimeout, ServiceComparison};
 use systole_observer::checks::{CheckOutcome, CheckResult};
+use systole_observer::firewall::DroppedPorts;
 use systole_observer::inventory::{DIFFERENCES_MAX, NodeSetup};
-use systole_observer::schedule::DroppedPorts;
 use systole_protocol::text::several;
 use systole_protocol::{FindingKey, FindingKind};
 use systole_types::NodeName;
 
 type Compared = Result<Vec<ServiceComparison>, InventoryTimeout>;
 
-/// Returns the keys of the findings that the inventory of a group can lead to.
+/// Returns the keys of the findings that a comparison of the standby can lead to.
 pub fn subjects(runner: &GroupRunner) -> Vec<FindingKey> {
     let mut keys = Vec::new();
     for (_, agent) in runner
@@ -23,7 +23,7 @@ pub fn subjects(runner: &GroupRunner) -> Vec<FindingKey> {
         keys.push(runner.service_key(FindingKind::MissingMount, agent));
         keys.push(runner.service_key(FindingKind::MissingItem, agent));
     }
-    if !keys.is_empty() {
+    if runner.agents().next().is_some() {
         keys.push(firewall::subject(runner));
     }
     keys.sort();

@@ -8,6 +8,7 @@ mod copy;
 mod deadlocks;
 mod everyday;
 mod failover;
+mod firewall;
 mod gate;
 mod health;
 mod identical;
